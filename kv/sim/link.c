@@ -5,6 +5,7 @@
 
 #include "base/hash/crc32c.h"
 #include "peer/node.h"
+#include "peer/table/entry.h"
 #include "skein/fiber.h"
 #include "replica/wire/envelope.h"
 #include "sim/world/net/net_line.h"
@@ -544,6 +545,7 @@ set_peer(struct replica_link *base, const struct replica_peer *peer)
 {
     struct sim_link *link = (struct sim_link *)base;
     link->strangers &= ~(1u << peer->node);
+    peer_table_set_member(base->node->table, peer);
     if (link->keys)
         sim_link_keys_list(link->keys, peer->node, &peer->key);
     return peer->node >= 1 && peer->node <= link->links->node_count ? 0 : -SKEIN_EINVALID;
@@ -554,6 +556,7 @@ drop_peer(struct replica_link *base, uint32_t node)
 {
     struct sim_link *link = (struct sim_link *)base;
     link->strangers |= 1u << node;
+    peer_table_drop_member(base->node->table, node);
     if (link->keys)
         sim_link_keys_list(link->keys, node, &(struct skein_public_key){{0}});
 }
@@ -587,6 +590,7 @@ sim_link_open(struct sim_links *links, struct sim_host *host, uint32_t peer_coun
     list_init(&link->inbox);
     skein_waitq_init(&link->waiting);
     peer_node_open(&link->base, host->number);
+    link->base.node->table = peer_table_open(host->number, "", 0, NULL, false);
     return &link->base;
 }
 

@@ -8,6 +8,7 @@
  */
 #include "replica/reconfig/guard.h"
 
+#include "peer/table/entry.h"
 #include "replica/driver/offline.h"
 #include "replica/membership/quorum.h"
 #include "replica/registry.h"
@@ -125,10 +126,10 @@ receive_status(struct model *model, uint32_t node)
     uint32_t heard_mask = model->up_mask & model->listed.mask & ~model->deaf_masks[node];
     peer->path.heard_ns = peer->status_msg_ns = skein_now_ns();
     peer->process = (id_of(model, node) + has(model->emptied_mask, node)) << 32;
-    peer->reach =
-        (struct envelope_reach){.is_told = true, .addr = peer_of(&model->running, node).addr};
+    struct peer_links *links = &peer_table_edit_profile(host->nodes, node)->links;
+    *links = (struct peer_links){.is_told = true, .addr = peer_of(&model->running, node).addr};
     mask_for_each (other, heard_mask & ~(1u << node))
-        peer->reach.heard[peer->reach.heard_count++] = (uint16_t)other;
+        links->heard[links->heard_count++] = (uint16_t)other;
     reach_note_met(host, peer);
     if (!has(model->emptied_mask, node))
         model->met_masks[node] |= heard_mask;
@@ -422,9 +423,10 @@ open_leader(struct model *model)
     skein_assert(rc == 0);
     struct host *host = model->replica->host;
     host->link = &model->link;
+    host->nodes = peer_table_open(LEADER, "", 0, NULL, false);
     host->options.tick_ns = 100 * MS_NS;
     host->options.election_ticks = 10;
-    host->keys.own = &model->own_keys;
+    host->keys->own = &model->own_keys;
     model->own_keys.key = peer_of(&model->running, LEADER).key;
     describe_roster(&model->running, 1u << LEADER, &host->configured);
     mask_for_each (node, ~(1u << LEADER))
@@ -449,6 +451,7 @@ guard_main(void *arg)
             try_change(&model, &target);
     }
     model.replica->host->link = NULL;
+    peer_table_close(model.replica->host->nodes);
     offline_close(model.replica);
     return 0;
 }

@@ -3,7 +3,7 @@ peer_lib = static_library('skein_peer',
   'timeouts.c',
   'wire/link_frame.c',
   'transport/link_secure.c', 'transport/socket.c',
-  'table/addresses.c', 'table/place.c',
+  'table/addresses.c', 'table/listing.c', 'table/place.c', 'table/rotation.c', 'table/table.c',
   'liveness/peer_path.c',
   'liveness/peer_table.c', 'liveness/ping.c', 'liveness/ping_handshake.c', 'liveness/ping_meter.c',
   'conn/bulk.c', 'conn/link_relay.c', 'conn/link_tcp.c', 'conn/link_tcp_conn.c',
@@ -19,4 +19,10 @@ if build_tests
       executable('peer_' + fs.name(t) + '_test', t + '_test.c', dependencies: [peer, cmocka]),
       suite: 'unit', protocol: 'exitcode')
   endforeach
+  if have_tls
+    foreach t : ['listing', 'rotation']
+      test('peer/' + t, executable('peer_' + t + '_test', 'table' / t + '_test.c',
+        dependencies: [disk_fixture, peer, cmocka]), suite: 'unit', protocol: 'exitcode')
+    endforeach
+  endif
 endif

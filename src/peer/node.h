@@ -8,6 +8,7 @@
 
 struct peer_node {
     struct replica_link *link;
+    struct peer_table *table; /* the link opens it, and the node closes it */
     uint32_t number;
     unsigned home; /* the shard of the link */
     /* The home shard's part exists as long as the node. The others are NULL unless they are open.
@@ -37,7 +38,7 @@ struct peer_shard {
 void peer_node_open(struct replica_link *link, uint32_t number);
 /* peer_node_stop - end the node's fibers, while the link can still send. Suspends. */
 void peer_node_stop(struct peer_node *node);
-/* peer_node_close - free @node, once the link delivers nothing more. */
+/* peer_node_close - free @node, once the link delivers nothing more. Suspends. */
 void peer_node_close(struct peer_node *node);
 
 /* peer_shard_open, peer_shard_close - begin or end the use of the current shard. On the home shard

@@ -7,6 +7,8 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "cluster/partition/internal.h"
+#include "peer/node.h"
+#include "peer/table/entry.h"
 #include "peer/transport/link_tcp.h"
 #include "skein/cluster.h"
 #include "skein/dns.h"
@@ -620,9 +622,14 @@ static int
 open_mesh(const struct skein_addr *addrs, uint32_t count)
 {
     struct partition_host *host = mem_zalloc(sizeof(*host));
-    host->shard_count = host->options.seeds.count = 1;
-    host->options.seeds.list[0] = (struct replica_peer){
-        .node = 2, .addr = {.port = DIALING_FRONT_PORT}, .host = DIALING_HOST};
+    static struct peer_node node;
+    static struct replica_link link = {.node = &node};
+    node.table = peer_table_open(1, "test", 0, NULL, false);
+    peer_table_set_member(node.table, &(struct replica_peer){.node = 2,
+                                                             .addr = {.port = DIALING_FRONT_PORT},
+                                                             .host = DIALING_HOST});
+    host->options.link = &link;
+    host->shard_count = 1;
     client.shard = mem_zalloc(sizeof(*client.shard));
     client.shard->host = host;
     client.shard->node = 1;
@@ -644,6 +651,7 @@ close_mesh(void)
 {
     mesh_stop(&client.shard->mesh);
     mesh_deinit(&client.shard->mesh);
+    peer_table_close(client.shard->mesh.table);
     mem_free(client.shard->host);
     mem_free(client.shard);
 }

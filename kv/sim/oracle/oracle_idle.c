@@ -12,6 +12,7 @@
 #include "kv/server/server.h"
 #include "raft/internal.h"
 #include "replica/replica.h"
+#include "replica/white_box.h"
 
 /* The first total that is not zero. */
 struct finding {
@@ -148,7 +149,9 @@ look_at_requests(struct finding *finding, const struct replica *replica)
     EXPECT_ZERO(replica->is_batching);
     EXPECT_ZERO(host->pause.is_active);
     for (size_t i = 0; replica->group == 0 && i < REPLICA_FORWARD_BUCKETS; i++)
-        EXPECT_EMPTY(host->forwarding.buckets[i]);
+        list_for_each (link, &host->driver->attempts.buckets[i])
+            EXPECT_ZERO(LIST_ENTRY(link, struct request_attempt, link)->request->replica->host ==
+                        host);
 }
 
 static void

@@ -317,6 +317,7 @@ confirm(struct partition_host *host, uint32_t refusal_count)
     if (admission->is_stored && skein_file_unlink(file_path(host, path), 0) == 0)
         (void)!skein_file_sync_directory(host->data_dir);
     admission->is_stored = admission->has_old_map = false;
+    partition_list_nodes(host->shards[0]);
     if (admission->refusal_count == refusal_count && !admission->yields)
         atomic_store(&admission->state, PARTITION_SERVING);
 }

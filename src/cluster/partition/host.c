@@ -14,7 +14,6 @@
 #include "obs/log.h"
 #include "obs/metric.h"
 #include "peer/node.h"
-#include "peer/peer_keys.h"
 #include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 #include "skein/file.h"
@@ -132,6 +131,24 @@ partition_sent_bytes(const struct partition_shard *shard)
     return shard->mesh.sent_bytes;
 }
 
+static const struct replica_peer *
+node_at(const void *map, uint32_t index, bool *out_is_removed)
+{
+    const struct partition_node *node = &((const struct partition_map *)map)->nodes[index];
+    *out_is_removed = node->flags & PARTITION_NODE_GONE;
+    return &node->peer;
+}
+
+void
+partition_list_nodes(struct partition_shard *shard)
+{
+    const struct partition_map *map = shard->map;
+    peer_table_set_cluster(shard->mesh.table,
+                           &(struct peer_cluster){map->epoch, map->node_count, node_at, map});
+    if (shard->index == 0 && !shard->host->options.root)
+        peer_table_use_seeds(shard->mesh.table, mesh_uses_seeds(shard));
+}
+
 void
 partition_install(struct partition_shard *shard, struct bytes encoded)
 {
@@ -168,8 +185,7 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
             (void)mesh_connected(shard, map->nodes[i].peer.node);
     partition_map_unref(shard->map);
     shard->map = map;
-    if (shard->index == 0)
-        peer_table_review_keys(link_peer_table(options->link));
+    partition_list_nodes(shard);
     mesh_redial(shard, 0);
     part_replicas_follow_map(shard);
     skein_wake_all(&shard->map_changed);
@@ -337,7 +353,7 @@ start(struct partition_host *host, char out_why[512])
         rc = open_folder(host, out_why);
     if (rc < 0)
         return rc;
-    host->guest = (struct link_guest){mesh_on_connection, mesh_on_stream, mesh_knows_key};
+    host->guest = (struct link_guest){mesh_on_connection, mesh_on_stream};
     host->link_handler.admit = refuse;
     link_tcp_share_port(link, &host->guest);
     if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0) {
@@ -348,6 +364,18 @@ start(struct partition_host *host, char out_why[512])
     if ((rc = agent_start(host)) < 0)
         snprintf(out_why, 512, "cannot start another fiber: %s", skein_error_text(rc));
     return rc;
+}
+
+/* The link of a data node has no peers, so only this tells the table where to find the cluster. */
+static void
+give_seeds(const struct partition_host *host)
+{
+    struct peer_table *table = link_peer_table(host->options.link);
+    if (host->options.root)
+        return;
+    for (uint32_t i = 0; i < host->options.seeds.count; i++)
+        peer_table_give(table, &host->options.seeds.list[i]);
+    peer_table_use_seeds(table, true);
 }
 
 int
@@ -367,7 +395,7 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
         host->options.key = &host->key;
     }
     host->listen_addr = link_tcp_listen_addr(options->link);
-    succession_init(host);
+    give_seeds(host);
     host->stops = (struct stop_watch){.process = skein_random() | 1, .started_ns = skein_now_ns()};
     host->own_origin.id = host->stops.process;
     host->options.replica.origin =
@@ -520,6 +548,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
             link_tcp_share_port(host->options.link, NULL);
         partition_on_all(phases[phase], host);
     }
+    peer_table_set_cluster(link_peer_table(host->options.link), &(struct peer_cluster){0});
     if (!root)
         host->options.link->ops->stop(host->options.link);
     for (size_t i = 0; i < BASE_COUNT_OF(host->sent_maps); i++)

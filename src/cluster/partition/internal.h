@@ -13,7 +13,6 @@
 #include "cluster/partition/node.h"
 #include "cluster/partition/transport/renewal.h"
 #include "cluster/partition/transport/router.h"
-#include "cluster/partition/transport/succession.h"
 #include "replica/fence.h"
 #include "replica/order.h"
 #include "core/pending.h"
@@ -194,8 +193,6 @@ struct partition_host {
     bool owner_recorded; /* the owner record has been written (cluster/partition/replica/owner.h) */
     struct node_admission admission;
     struct stop_watch stops;
-    struct key_history key_history;
-    bool has_kept_key_history;
     atomic_bool has_lost_files; /* the data directory was deleted under the running node */
     /* The disk's state when all replicas were last checked (local_report.c). */
     struct partition_disk_state disk;
@@ -256,6 +253,8 @@ int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes r
                       struct wire_writer *reply, uint64_t deadline_ns);
 
 /* ---- admission.c ---- */
+/* partition_list_nodes - list the nodes of the shard's map in the table of nodes (host.c). */
+void partition_list_nodes(struct partition_shard *shard);
 /* admission_load - call this when the node starts with a saved map. Suspends. */
 void admission_load(struct partition_host *host);
 /* admission_on_refusal - handle a refusal by a node whose map, of @epoch, does not list this

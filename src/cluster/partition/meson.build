@@ -15,7 +15,7 @@ partition_lib = static_library('skein_partition',
   'transport/call.c', 'transport/mesh.c', 'transport/mesh_accept.c', 'transport/mesh_dial.c',
   'transport/mesh_probe.c', 'transport/renewal.c',
   'transport/route.c', 'transport/router.c', 'transport/serve.c',
-  'transport/succession.c', 'transport/ask.c', 'transport/ask_once.c', 'node_list.c',
+  'transport/ask.c', 'transport/ask_once.c', 'node_list.c',
   'backup/transfer_fetch.c', 'backup/transfer_snapshot.c', 'backup/transfer_source.c',
   'backup/transfer_stale.c',
   'report/outlook.c', 'replica/part_replica_room.c', 'planner/measure.c', 'planner/plan_room.c', 'planner/room.c',
@@ -35,8 +35,4 @@ if build_tests
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
   test('partition/replica_reports', executable('partition_replica_reports_test', 'report/replica_reports_test.c',
     dependencies: [partition, cmocka]), suite: 'unit', protocol: 'exitcode')
-endif
-if build_tests and have_tls
-  test('partition/succession', executable('partition_succession_test', 'transport/succession_test.c',
-    dependencies: [disk_fixture, partition, cmocka]), suite: 'unit', protocol: 'exitcode')
 endif

@@ -16,6 +16,7 @@
 #include "node/service.h"
 #include "obs/log.h"
 #include "peer/conn/link_relay.h"
+#include "peer/table.h"
 #include "peer/transport/link_tcp.h"
 #include "replica/reconfig/steer.h"
 #include "skein/dns.h"
@@ -264,7 +265,7 @@ dial_main(void *arg)
     if (rc < 0)
         return rc;
     if (addresses.count > 0)
-        link_tcp_locate(link_of(node), &listed.key, &addresses.list[0]);
+        peer_table_locate(link_peer_table(link_of(node)), &listed.key, &addresses.list[0]);
     if (addresses.count > SKEIN_QUIC_ADDR_COUNT_MAX)
         addresses.count = SKEIN_QUIC_ADDR_COUNT_MAX;
     const struct skein_quic_peer peer = {

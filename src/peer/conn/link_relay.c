@@ -49,8 +49,8 @@ member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
         return 0;
     list_for_each (link, &tcp->outbounds) {
         const struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (!out->gone && skein_public_key_equal(&out->peer.key, key))
-            return out->peer.node;
+        if (!out->gone && peer_table_has_key(tcp->peer_table, PEER_MEMBERS, out->node, key))
+            return out->node;
     }
     return 0;
 }
@@ -216,7 +216,7 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
     struct link_tcp *tcp = owner;
     const struct link_relaying *relaying = &tcp->relaying;
     enum link_verdict verdict = LINK_NOT_YET;
-    if (link_tcp_knows_key(tcp, key) || (!tcp->handler && is_stored(relaying, key)))
+    if (peer_table_knows_key(tcp->peer_table, key) || (!tcp->handler && is_stored(relaying, key)))
         return (struct quic_relay_grant){NODE_BYTES_PER_SECOND};
     if (relaying->has_role && relaying->has_role(relaying->role_arg, key))
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true};

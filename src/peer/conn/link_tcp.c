@@ -9,8 +9,9 @@
 #include "net/addr.h"
 #include "net/listen.h"
 #include "peer/conn/bulk.h"
-#include "peer/liveness/peer_entry.h"
+#include "peer/table/entry.h"
 #include "peer/node.h"
+#include "peer/timeouts.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/error.h"
@@ -29,7 +30,7 @@ link_tcp_find(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
     skein_assert(channel < LINK_CHANNEL_END);
     list_for_each (link, &tcp->outbounds) {
         struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (out->peer.node == node && out->channel == channel && !out->gone)
+        if (out->node == node && out->channel == channel && !out->gone)
             return out;
     }
     return NULL;
@@ -61,6 +62,12 @@ start_dialler(struct link_tcp_outbound *out)
     return rc;
 }
 
+static bool
+knows_key(void *owner, const struct skein_public_key *key)
+{
+    return peer_table_knows_key(((struct link_tcp *)owner)->peer_table, key);
+}
+
 static int
 listen_once(struct link_tcp *tcp)
 {
@@ -74,7 +81,7 @@ listen_once(struct link_tcp *tcp)
         return rc;
     if (!tcp->lacks_tcp_port)
         skein_acceptor_init(&tcp->acceptor, rc, UINT32_MAX);
-    const struct link_secure_handler secure = {tcp, link_tcp_on_stream, link_tcp_knows_key};
+    const struct link_secure_handler secure = {tcp, link_tcp_on_stream, knows_key};
     uint16_t last_port = link_addresses_load(&tcp->relaying.addresses);
     rc = tcp->secure ? link_secure_start(tcp->secure, &own.list[0], last_port, &secure) : 0;
     tcp->listens = true;
@@ -260,7 +267,7 @@ tcp_is_dialled(struct replica_link *link, uint32_t node)
             continue;
         if (node == tcp->node && out->accepted)
             return true;
-        if (node == out->peer.node && out->dialled && !out->dials_given)
+        if (node == out->node && out->dialled && !out->dials_given)
             return true;
     }
     return false;
@@ -312,11 +319,11 @@ link_tcp_reap_outbounds(struct link_tcp *tcp)
 }
 
 static struct link_tcp_outbound *
-add_outbound(struct link_tcp *tcp, const struct replica_peer *peer, enum link_channel channel)
+add_outbound(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
     struct link_tcp_outbound *out = mem_zalloc(sizeof *out);
     out->tcp = tcp;
-    out->peer = *peer;
+    out->node = node;
     out->channel = channel;
     skein_waitq_init(&out->control_up);
     skein_scope_init(&out->scope);
@@ -350,7 +357,7 @@ tcp_drop_peer(struct replica_link *link, uint32_t node)
         if (out)
             drop_outbound(out);
     }
-    peer_table_review_keys(of_link(link)->peer_table);
+    peer_table_drop_member(of_link(link)->peer_table, node);
 }
 
 static bool
@@ -374,28 +381,28 @@ static void
 change_key(struct link_tcp_outbound *out, const struct skein_public_key *key)
 {
     struct link_tcp_conn *conns[] = {out->dialled, out->accepted};
-    if (out->channel == LINK_PLAIN || skein_public_key_equal(&out->peer.key, key))
-        return;
     for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
         if (conns[i] && !skein_public_key_equal(&conns[i]->key, key))
             skein_scope_cancel(conns[i]->scope);
 }
 
+/* Makes one channel follow a change of its peer, which was listed as @before. */
 static int
-set_channel(struct link_tcp *tcp, const struct replica_peer *peer, enum link_channel channel)
+set_channel(struct link_tcp *tcp, const struct replica_peer *before,
+            const struct replica_peer *peer, enum link_channel channel)
 {
     struct link_tcp_outbound *out = link_tcp_find(tcp, peer->node, channel);
     bool allowed = is_allowed(tcp, peer, channel);
-    if (out && allowed && peer_same_place(&out->peer, peer)) {
-        change_key(out, &peer->key);
-        out->peer = *peer;
+    if (out && allowed && peer_same_place(before, peer)) {
+        if (channel != LINK_PLAIN && !skein_public_key_equal(&before->key, &peer->key))
+            change_key(out, &peer->key);
         return 0;
     }
     if (out)
         drop_outbound(out);
     if (!allowed)
         return 0;
-    out = add_outbound(tcp, peer, channel);
+    out = add_outbound(tcp, peer->node, channel);
     int rc = tcp->started ? start_dialler(out) : 0;
     out->gone = rc < 0;
     return rc;
@@ -405,12 +412,14 @@ static int
 tcp_set_peer(struct replica_link *link, const struct replica_peer *peer)
 {
     struct link_tcp *tcp = of_link(link);
+    struct replica_peer before = {0};
     int rc = 0;
     if (peer->node == tcp->node)
         return 0;
+    (void)peer_table_listing(tcp->peer_table, PEER_MEMBERS, peer->node, &before);
+    peer_table_set_member(tcp->peer_table, peer);
     for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END && rc == 0; channel++)
-        rc = set_channel(tcp, peer, channel);
-    peer_table_review_keys(tcp->peer_table);
+        rc = set_channel(tcp, &before, peer, channel);
     return rc == 0 && !choose(tcp, peer->node, LINK_CONTROL) ? -SKEIN_EIDENTITY : rc;
 }
 
@@ -433,9 +442,9 @@ tcp_stop(struct replica_link *link)
     if (tcp->listens && !tcp->lacks_tcp_port)
         skein_close(tcp->acceptor.listener);
     peer_node_close(link->node);
-    peer_table_close(tcp->peer_table);
     skein_quic_relay_close(tcp->relaying.server);
     link_secure_close(tcp->secure);
+    peer_table_unref(tcp->peer_table);
     link_addresses_deinit(&tcp->relaying.addresses);
     skein_dns_close(tcp->dns);
     skein_shield(false);
@@ -464,13 +473,6 @@ link_tcp_of(const struct replica_link *link)
     return link && link->ops == &tcp_ops ? of_link((struct replica_link *)(uintptr_t)link) : NULL;
 }
 
-struct peer_table *
-link_peer_table(const struct replica_link *link)
-{
-    const struct link_tcp *tcp = link_tcp_of(link);
-    return tcp ? tcp->peer_table : NULL;
-}
-
 void
 link_tcp_share_port(struct replica_link *link, struct link_guest *guest)
 {
@@ -482,14 +484,6 @@ struct skein_addr
 link_tcp_listen_addr(struct replica_link *link)
 {
     return link->ops == &tcp_ops ? of_link(link)->self.addr : (struct skein_addr){0};
-}
-
-void
-link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
-                struct skein_addr *addr)
-{
-    if (link->ops == &tcp_ops && of_link(link)->locate)
-        of_link(link)->locate(of_link(link)->locate_arg, key, addr);
 }
 
 /* Sets up the relays. A node without an address listens on all interfaces, at a free port unless it
@@ -507,26 +501,19 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
         tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
-/* Returns whether @key belongs to a node of the cluster. It also asks the guest protocol that
- * shares the port, because data nodes are not peers of the link, and only the partitions know their
- * keys. */
-static bool
-is_key_listed(void *owner, const struct skein_public_key *key)
-{
-    const struct link_tcp *tcp = owner;
-    return link_tcp_knows_key(owner, key) || (tcp->guest && tcp->guest->knows_key(tcp->guest, key));
-}
-
 static void
-open_peer_table(struct link_tcp *tcp, uint64_t election_ns)
+open_peer_table(struct link_tcp *tcp, const struct link_tcp_options *options)
 {
     /* Disable pings with relays, because relayed traffic can take a different path than pings
      * would. */
     bool has_pings = tcp->relaying.relays.count == 0;
     tcp->peer_table =
-        peer_table_open(tcp->node, tcp->cluster_name, election_ns, tcp->secure, has_pings);
-    tcp->peer_table->is_key_listed = is_key_listed;
-    tcp->peer_table->owner = tcp;
+        peer_table_open(tcp->node, tcp->cluster_name, options->election_ns, tcp->secure, has_pings);
+    tcp->peer_table->locate = options->locate;
+    tcp->peer_table->locate_arg = options->locate_arg;
+    tcp->base.node->table = tcp->peer_table;
+    /* The QUIC endpoint and the relay look keys up until they are closed, after the node. */
+    atomic_fetch_add(&tcp->peer_table->reference_count, 1);
 }
 
 /*
@@ -571,14 +558,10 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         take_relays(tcp, options);
     tcp->base.listen_port = tcp->self.addr.port;
     tcp->loopback_only = options->loopback_only;
-    tcp->locate = options->locate;
-    tcp->locate_arg = options->locate_arg;
     if (options->key) {
         tcp->secure = link_secure_open(options);
         tcp->base.keys = link_secure_keys(tcp->secure);
     }
-    if (options->election_ns != 0)
-        open_peer_table(tcp, options->election_ns);
     /* Make a new node wait for existing members to dial it, unless it uses plaintext on loopback.
      * That setup is for development, where a quick first start matters more. */
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
@@ -591,9 +574,11 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     link_tcp_init_inbounds(tcp);
     list_init(&tcp->outbounds);
     peer_node_open(&tcp->base, tcp->node);
+    open_peer_table(tcp, options);
     for (uint32_t i = 0; i < options->peer_count; i++) {
         struct replica_peer peer = options->peers[i];
-        tcp->given[tcp->given_count++] = peer;
+        if (peer.node != tcp->node)
+            peer_table_give(tcp->peer_table, &peer);
         peer.key_unrecorded = true;
         /* An error is reported later, when the replica sets the peer again. */
         (void)tcp_set_peer(&tcp->base, &peer);

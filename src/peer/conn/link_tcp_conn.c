@@ -29,7 +29,7 @@ link_tcp_conn_deinit(struct link_tcp_conn *conn)
 void
 link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled)
 {
-    conn->node = out->peer.node;
+    conn->node = out->node;
     conn->channel = out->channel;
     conn->parser.trusted = out->channel != LINK_PLAIN;
     conn->parser.limit_bytes = REPLICA_MESSAGE_BYTES_MAX;
@@ -53,7 +53,7 @@ link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool
 struct link_tcp_conn *
 link_tcp_carrier(const struct link_tcp_outbound *out)
 {
-    bool lower = out->tcp->node < out->peer.node;
+    bool lower = out->tcp->node < out->node;
     struct link_tcp_conn *first = lower ? out->dialled : out->accepted;
     struct link_tcp_conn *second = lower ? out->accepted : out->dialled;
     return first ? first : second;

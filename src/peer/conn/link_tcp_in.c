@@ -12,7 +12,7 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "obs/log.h"
-#include "peer/liveness/peer_entry.h"
+#include "peer/table/entry.h"
 #include "skein/error.h"
 
 void
@@ -20,23 +20,9 @@ link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct link_t
 {
     list_for_each (link, &out->tcp->inbounds) {
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (&in->conn != except && in->conn.node == out->peer.node &&
-            in->conn.channel == out->channel)
+        if (&in->conn != except && in->conn.node == out->node && in->conn.channel == out->channel)
             skein_scope_cancel(&in->scope);
     }
-}
-
-bool
-link_tcp_knows_key(void *owner, const struct skein_public_key *key)
-{
-    const struct link_tcp *tcp = owner;
-    list_for_each (link, &tcp->outbounds) {
-        const struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (!out->gone && (skein_public_key_equal(&out->peer.key, key) ||
-                           (out->accepted && skein_public_key_equal(&out->accepted->key, key))))
-            return true;
-    }
-    return link_relays(&tcp->base) && tcp->guest && tcp->guest->knows_key(tcp->guest, key);
 }
 
 /* Whether the other end of @conn may speak as @node. */
@@ -53,7 +39,7 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
         return LINK_WELCOME;
     if (conn->channel == LINK_PLAIN)
         return link_tcp_find(conn->tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
-    if (out && skein_public_key_equal(&out->peer.key, &conn->key))
+    if (out && peer_table_admits(conn->tcp->peer_table, PEER_MEMBERS, node, &conn->key, credential))
         return LINK_WELCOME;
     if (node == LINK_RELAY_APPLICANT)
         return LINK_WRONG_NODE;
@@ -170,6 +156,15 @@ put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t 
 }
 _Static_assert(LINK_REASON_BYTES > LINK_LOADING_BYTES, "a buffer for a reason holds the figures");
 
+/* Returns the key that the table lists for @node, or without a listing the key of @conn. */
+static struct skein_public_key
+listed_key(const struct link_tcp_conn *conn, uint32_t node)
+{
+    struct replica_peer peer = {.key = conn->key};
+    (void)peer_table_listing(conn->tcp->peer_table, PEER_MEMBERS, node, &peer);
+    return peer.key;
+}
+
 /* Answers a hello with a verdict in one frame. A malformed hello gets no answer. */
 static int
 answer_hello(struct link_tcp_conn *conn, struct bytes payload)
@@ -186,8 +181,7 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
         return -SKEIN_EPROTO;
     }
     tcp->stats.verdicts[answer.verdict]++;
-    struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
-    const struct skein_public_key listed = out ? out->peer.key : conn->key;
+    const struct skein_public_key listed = listed_key(conn, node);
     uint8_t frame[2 * LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX + LINK_REASON_BYTES];
     size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
@@ -205,8 +199,9 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     }
     /* Look the peer up again. It may have been dropped, or its key replaced, while the write was
      * suspended. */
-    out = link_tcp_find(tcp, node, conn->channel);
-    if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&out->peer.key, &listed)))
+    struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
+    const struct skein_public_key listed_now = listed_key(conn, node);
+    if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&listed_now, &listed)))
         return -SKEIN_ECLOSED;
     /*
      * Report the old connection as lost, because a dialler that reconnects has abandoned it. The

@@ -5,6 +5,7 @@
 #include "base/list.h"
 #include "base/units.h"
 #include "net/guard.h"
+#include "peer/table.h"
 #include "skein/dns.h"
 #include "skein/fiber.h"
 #include "skein/stream.h"
@@ -74,7 +75,7 @@ struct link_tcp_outbound {
     struct skein_scope scope; /* the scope of its fibers */
     bool gone;                /* the peer was dropped, and the fibers are ending */
     uint32_t live_count;      /* the number of running fibers */
-    struct replica_peer peer;
+    uint32_t node;
     enum link_channel channel;
     struct skein_waitq control_up; /* signalled when the peer's control channel is connected */
     struct link_tcp_conn *dialled, *accepted; /* each is NULL unless that connection is up */
@@ -120,14 +121,12 @@ struct link_tcp {
     uint32_t node;
     uint64_t queue_bytes_max;
     struct link_versions versions;
-    struct replica_peer self;                     /* where to listen */
-    struct replica_peer given[REPLICA_NODES_MAX]; /* the peers in the options */
-    uint32_t given_count;
+    struct replica_peer self;   /* where to listen */
     struct link_secure *secure; /* NULL: plaintext only */
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
     struct link_guest *guest;
-    struct peer_table *peer_table; /* may be NULL */
+    struct peer_table *peer_table;
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
     struct skein_scope scope;
@@ -137,8 +136,6 @@ struct link_tcp {
     bool listens, started, stopping, loopback_only;
     int listen_failure;          /* the result of the setup that follows opening the TCP port */
     struct link_loading loading; /* sent in answer to hellos while there is no handler */
-    void (*locate)(void *arg, const struct skein_public_key *key, struct skein_addr *addr);
-    void *locate_arg;
     struct skein_list outbounds;
     struct skein_list inbounds;
     uint32_t inbound_count;
@@ -206,9 +203,8 @@ struct link_tcp_outbound *link_tcp_find(struct link_tcp *tcp, uint32_t node,
                                         enum link_channel channel);
 /* link_tcp_stack - the stack class for the link's fibers. Cryptography needs a large stack. */
 enum skein_stack_class link_tcp_stack(const struct link_tcp *tcp);
-/* link_tcp_on_stream, link_tcp_knows_key - the callbacks for struct link_secure_handler. */
+/* link_tcp_on_stream - the callback for struct link_secure_handler. */
 void link_tcp_on_stream(void *owner, struct skein_stream *stream);
-bool link_tcp_knows_key(void *owner, const struct skein_public_key *key);
 /* link_tcp_reap_outbounds - free the dropped outbounds whose fibers have ended. */
 void link_tcp_reap_outbounds(struct link_tcp *tcp);
 /* link_tcp_cancel_inbound - close the accepted connections of @out, other than @except. */

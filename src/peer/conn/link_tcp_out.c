@@ -37,7 +37,7 @@ report(struct link_tcp_outbound *out, int rc, const char *what)
         return;
     out->last_error = rc;
     struct log_text fields = {0};
-    log_put_fields(&fields, "node=%u to=%u over=%s error=%s", out->tcp->node, out->peer.node,
+    log_put_fields(&fields, "node=%u to=%u over=%s error=%s", out->tcp->node, out->node,
                    transport_name(out), skein_error_name(rc));
     if (rc == -SKEIN_EIDENTITY)
         log_put_fields(&fields, " why=\"the node at that address does not have the listed key\"");
@@ -83,12 +83,12 @@ report_refusal(struct link_tcp_outbound *out, const struct link_answer *answer)
         obs_log(OBS_INFO, "link", "peer does not know this node yet",
                 "node=%u to=%u hint=\"skein cluster add admits it; if that has been run, check "
                 "--node and --peers\"",
-                out->tcp->node, out->peer.node);
+                out->tcp->node, out->node);
         return;
     }
     struct log_text fields = {0};
     log_put_fields(&fields, "node=%u to=%u why=\"%s\" versions=%u-%u its_versions=%u-%u",
-                   out->tcp->node, out->peer.node, link_verdict_text(answer->verdict), ours->min,
+                   out->tcp->node, out->node, link_verdict_text(answer->verdict), ours->min,
                    ours->max, theirs->min, theirs->max);
     if (answer->verdict == LINK_WRONG_VERSION && theirs->max < ours->min)
         log_put_fields(&fields, " remedy=\"%s\"", OLDEST_PEER_REMEDY);
@@ -123,7 +123,7 @@ read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
     size_t count = receive_details(stream, payload, deadline_ns);
     if (count == LINK_LOADING_BYTES && handler->on_loading) {
         const struct link_loading figures = link_loading_decode(payload);
-        handler->on_loading(handler->owner, out->peer.node, &figures);
+        handler->on_loading(handler->owner, out->node, &figures);
     }
     /* Cut the reason at the first unprintable byte, because it is shown as a line of INFO. */
     size_t length = 0;
@@ -131,7 +131,7 @@ read_details(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
         length++;
     payload[length] = 0;
     if (handler->on_wait)
-        handler->on_wait(handler->owner, out->peer.node,
+        handler->on_wait(handler->owner, out->node,
                          count == LINK_REASON_BYTES && length > 0 ? (const char *)payload : NULL);
 }
 
@@ -152,15 +152,15 @@ read_verdict(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_
     const struct replica_link_handler *handler = out->tcp->handler;
     if (answer.verdict >= LINK_TICKET_INVALID && answer.verdict <= LINK_TICKET_CONFLICT &&
         out->channel != LINK_PLAIN)
-        handler->on_ticket_refused(handler->owner, out->peer.node, answer.verdict);
+        handler->on_ticket_refused(handler->owner, out->node, answer.verdict);
     if (answer.verdict == LINK_WRONG_NODE && handler->on_refused)
-        handler->on_refused(handler->owner, out->peer.node);
+        handler->on_refused(handler->owner, out->node);
     if ((answer.verdict == LINK_WRONG_KEY || answer.verdict == LINK_NEEDS_KEY) &&
         handler->on_key_refused)
-        handler->on_key_refused(handler->owner, out->peer.node);
+        handler->on_key_refused(handler->owner, out->node);
     if ((answer.verdict == LINK_OTHER_CLUSTER || answer.verdict == LINK_REPLACED) &&
         handler->on_other_cluster)
-        handler->on_other_cluster(handler->owner, out->peer.node, answer.verdict == LINK_REPLACED);
+        handler->on_other_cluster(handler->owner, out->node, answer.verdict == LINK_REPLACED);
     return -SKEIN_EIDENTITY;
 }
 
@@ -169,7 +169,7 @@ static int
 say_hello(struct link_tcp_outbound *out, struct skein_stream *stream, uint64_t deadline_ns)
 {
     struct link_hello hello = {
-        .from = out->tcp->node, .to = out->peer.node, .versions = out->tcp->versions};
+        .from = out->tcp->node, .to = out->node, .versions = out->tcp->versions};
     snprintf(hello.name, sizeof hello.name, "%s", out->tcp->cluster_name);
     if (out->tcp->handler->claim)
         out->tcp->handler->claim(out->tcp->handler->owner, &hello.claim);
@@ -235,10 +235,10 @@ serve(struct link_tcp_outbound *out, struct skein_stream *stream,
     if (rc == 0)
         out->last_error = 0;
     if (rc == 0 && out->channel <= LINK_CONTROL)
-        obs_log(OBS_INFO, "link", "connected", "node=%u to=%u over=%s", out->tcp->node,
-                out->peer.node, transport_name(out));
+        obs_log(OBS_INFO, "link", "connected", "node=%u to=%u over=%s", out->tcp->node, out->node,
+                transport_name(out));
     if (rc == 0 && out->channel <= LINK_CONTROL)
-        peer_table_on_connected(out->tcp->peer_table, out->peer.node, &out->dialled_addr,
+        peer_table_on_connected(out->tcp->peer_table, out->node, &out->dialled_addr,
                                 &dialled.conn.key);
     while (rc == 0 && !dialled.done)
         rc = skein_wait(&dialled.over, SKEIN_NEVER);
@@ -298,14 +298,14 @@ link_resolve(struct skein_dns **dns, const struct replica_peer *peer,
 }
 
 static void
-report_lookup(struct link_tcp_outbound *out, int rc)
+report_lookup(struct link_tcp_outbound *out, const char *name, int rc)
 {
     bool is_new = out->lookup_error != rc;
     out->lookup_error = rc;
     if (!is_new || rc == 0 || rc == -SKEIN_ECANCELED || out->channel > LINK_CONTROL)
         return;
     obs_log(OBS_WARN, "link", "cannot use a peer's host name", "node=%u to=%u name=%s why=\"%s\"",
-            out->tcp->node, out->peer.node, out->peer.host,
+            out->tcp->node, out->node, name,
             rc == -SKEIN_EREFUSED ? "it is not loopback, and nothing is encrypted; use keys, or "
                                     "--allow-plaintext on a trusted network"
                                   : skein_dns_error_text(rc));
@@ -351,13 +351,12 @@ open_stream(struct link_tcp_outbound *out, const struct replica_peer *peer, uint
     if (rc == 0 && peer->host[0] && out->channel == LINK_PLAIN && tcp->loopback_only &&
         !net_addr_is_loopback(&addresses.list[attempt % addresses.count]))
         rc = -SKEIN_EREFUSED;
-    report_lookup(out, rc);
+    report_lookup(out, peer->host, rc);
     if (rc < 0 && may_relay)
         addresses.count = 0;
     else if (rc < 0)
         return rc == -SKEIN_ECANCELED ? rc : -SKEIN_EAGAIN; /* reported already */
-    if (tcp->locate)
-        tcp->locate(tcp->locate_arg, &peer->key, &addresses.list[0]);
+    peer_table_locate(tcp->peer_table, &peer->key, &addresses.list[0]);
     out->dialled_addr = addresses.list[over_quic ? 0 : attempt % addresses.count];
     if (over_quic)
         return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count,
@@ -378,8 +377,7 @@ wait_for_control(struct link_tcp_outbound *out)
 {
     int rc = 0;
     while (rc == 0 && out->channel > LINK_CONTROL) {
-        const struct link_tcp_outbound *control =
-            link_tcp_find(out->tcp, out->peer.node, LINK_CONTROL);
+        const struct link_tcp_outbound *control = link_tcp_find(out->tcp, out->node, LINK_CONTROL);
         if (control && control->dialled)
             break;
         rc = skein_wait(&out->control_up, SKEIN_NEVER);
@@ -397,22 +395,19 @@ static struct replica_peer
 choose_place(struct link_tcp_outbound *out)
 {
     struct link_tcp *tcp = out->tcp;
-    struct replica_peer peer = out->peer;
-    const struct replica_peer *given = NULL;
-    for (uint32_t i = 0; i < tcp->given_count; i++)
-        if (tcp->given[i].node == peer.node)
-            given = &tcp->given[i];
+    const struct replica_link_handler *handler = tcp->handler;
+    struct peer_route route;
+    bool may_have_moved;
     if (out->channel > LINK_CONTROL)
-        out->dials_given = link_tcp_find(tcp, peer.node, LINK_CONTROL)->dials_given;
+        may_have_moved = link_tcp_find(tcp, out->node, LINK_CONTROL)->dials_given;
     else
-        out->dials_given = !out->dials_given && given && !peer_same_place(given, &peer) &&
-                           tcp->handler->is_leaderless &&
-                           tcp->handler->is_leaderless(tcp->handler->owner);
-    if (out->dials_given && given) {
-        peer.addr = given->addr;
-        memcpy(peer.host, given->host, sizeof peer.host);
-    }
-    return peer;
+        may_have_moved =
+            !out->dials_given && handler->is_leaderless && handler->is_leaderless(handler->owner);
+    bool is_listed =
+        peer_table_route(tcp->peer_table, PEER_MEMBERS, out->node, may_have_moved, &route);
+    skein_assert(is_listed); /* the outbounds of a dropped peer are gone */
+    out->dials_given = !route.is_listed_address;
+    return route.peer;
 }
 
 static void
@@ -421,7 +416,7 @@ dial_again_and_again(struct link_tcp_outbound *out)
     struct net_redial redial = net_redial_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
     struct link_outage outage = {0};
     uint32_t attempt = 0;
-    while (!skein_cancelled() && wait_for_control(out) == 0) {
+    while (!skein_cancelled() && wait_for_control(out) == 0 && !out->gone) {
         /* Take a copy, because set_peer may change the peer during the attempt. */
         const struct replica_peer peer = choose_place(out);
         uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
@@ -429,13 +424,15 @@ dial_again_and_again(struct link_tcp_outbound *out)
         bool was_welcome = false;
         int rc = open_stream(out, &peer, attempt, &stream, deadline_ns);
         attempt += !out->dials_given;
+        if (rc == -SKEIN_EIDENTITY && out->channel == LINK_CONTROL)
+            peer_table_on_wrong_key(out->tcp->peer_table, PEER_MEMBERS, peer.node);
         if (link_is_hang_up(rc))
             link_tcp_on_hang_up(out->tcp, peer.node);
         if (rc == 0) {
             int version = say_hello(out, stream, deadline_ns);
             rc = version < 0 ? version : 0;
             if (rc == 0 && out->channel != LINK_PLAIN &&
-                !skein_public_key_equal(&peer.key, &out->peer.key))
+                !peer_table_has_key(out->tcp->peer_table, PEER_MEMBERS, peer.node, &peer.key))
                 rc = -SKEIN_EAGAIN;
             if (rc == 0) {
                 was_welcome = true;

@@ -3,6 +3,7 @@
 #include "peer/node.h"
 
 #include "base/mem.h"
+#include "peer/table/entry.h"
 #include "skein/call.h"
 #include "skein/shard.h"
 
@@ -48,6 +49,7 @@ peer_node_stop(struct peer_node *node)
 void
 peer_node_close(struct peer_node *node)
 {
+    peer_table_close(node->table);
     remove_shard(node->shards[node->home]);
     for (unsigned i = 0; i < node->shard_count; i++)
         skein_assert(!node->shards[i]);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table of peers. These invariants let every shard use it without a lock:
+ * The failure detector's part of the table of nodes. These invariants let every shard use it
+ * without a lock:
  *
- * - Only the link's shard adds entries, and it frees none while the table is in use.
- * - Other shards touch only an entry's atomic fields, and post all other work to the link's shard.
+ * - Other shards touch only an entry's atomic fields, and post all other work to the table's shard.
  * - Only a peer's ping fiber declares it silent. Any shard may clear that state.
  */
-#include "peer/liveness/peer_entry.h"
+#include "peer/table/entry.h"
 
 #include "base/amount.h"
 #include "base/mem.h"
@@ -14,6 +14,7 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "peer/liveness/internal.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/call.h"
 #include "skein/group.h"
 #include "skein/shard.h"
@@ -28,64 +29,6 @@
 #define RECENT_NS (11 * SECOND_NS)
 /* The round trip of a peer that has left is ignored after this long. */
 #define LEFT_NS (300 * SECOND_NS)
-
-/* Other shards read the chains without a lock, which base/hash/table.h does not allow. */
-struct peer_entry *
-peer_table_find(const struct peer_table *table, uint32_t node)
-{
-    struct peer_entry *peer =
-        table ? atomic_load(&table->buckets[node % PEER_TABLE_BUCKETS]) : NULL;
-    while (peer && peer->node != node)
-        peer = peer->next;
-    return peer;
-}
-
-struct peer_table *
-peer_table_open(uint32_t node, const char *cluster_name, uint64_t election_ns,
-                struct link_secure *secure, bool has_pings)
-{
-    struct peer_table *table = mem_zalloc(sizeof *table);
-    table->node = node;
-    table->shard = skein_shard_index();
-    table->cluster_name = cluster_name;
-    table->election_ns = election_ns;
-    table->timeout_ns = timeout_for(TIMEOUT_OUTAGE, election_ns, 0);
-    table->period_ns = timeout_for(TIMEOUT_PING, election_ns, 0);
-    table->has_pings = has_pings;
-    table->secure = secure;
-    table->echo = echo_open();
-    atomic_store(&table->reference_count, 1);
-    skein_scope_init(&table->fibers);
-    return table;
-}
-
-static void
-unref(struct peer_table *table)
-{
-    if (atomic_fetch_sub(&table->reference_count, 1) > 1)
-        return;
-    skein_assert(table->is_closed);
-    for (uint32_t i = 0; i < PEER_TABLE_BUCKETS; i++) {
-        struct peer_entry *next = atomic_load(&table->buckets[i]);
-        for (struct peer_entry *peer = next; peer; peer = next) {
-            next = peer->next;
-            mem_free(peer);
-        }
-    }
-    mem_free(table);
-}
-
-void
-peer_table_close(struct peer_table *table)
-{
-    if (!table)
-        return;
-    table->is_closed = true;
-    skein_scope_cancel(&table->fibers);
-    skein_scope_join(&table->fibers);
-    echo_close(table->echo);
-    unref(table);
-}
 
 bool
 peer_entry_ask(struct peer_entry *peer)
@@ -107,17 +50,13 @@ struct errand {
 };
 
 static struct peer_entry *
-add_peer(struct peer_table *table, uint32_t node)
+meet(struct peer_table *table, uint32_t node)
 {
-    skein_assert(node != table->node && !peer_table_find(table, node));
-    struct peer_entry *peer = mem_zalloc(sizeof *peer);
-    peer->table = table;
-    peer->node = node;
-    atomic_store(&peer->handle, -1);
-    peer->meter.timeout_ns = table->timeout_ns;
-    skein_waitq_init(&peer->wake);
-    peer->next = atomic_load(&table->buckets[node % PEER_TABLE_BUCKETS]);
-    atomic_store(&table->buckets[node % PEER_TABLE_BUCKETS], peer);
+    skein_assert(node != table->node);
+    peer_table_lock(table);
+    struct peer_entry *peer = peer_table_add(table, node);
+    peer_table_unlock(table);
+    atomic_store(&peer->is_met, true);
     return peer;
 }
 
@@ -133,25 +72,21 @@ close_connections(struct peer_entry *peer)
 bool
 peer_entry_is_revoked(const struct peer_entry *peer)
 {
-    const struct peer_table *table = peer->table;
-    skein_assert(skein_shard_index() == table->shard);
-    if (!atomic_load(&peer->has_key) || !table->is_key_listed)
-        return false;
-    return !table->is_key_listed(table->owner, &peer->key);
+    skein_assert(skein_shard_index() == peer->table->shard);
+    return atomic_load(&peer->has_key) &&
+           !peer_table_has_key(peer->table, PEER_MEMBERS, peer->node, &peer->key) &&
+           !peer_table_has_key(peer->table, PEER_CLUSTER, peer->node, &peer->key);
 }
 
 void
 peer_table_review_keys(struct peer_table *table)
 {
-    for (uint32_t i = 0; table && i < PEER_TABLE_BUCKETS; i++) {
-        for (struct peer_entry *peer = atomic_load(&table->buckets[i]); peer; peer = peer->next) {
-            bool has_connection =
-                atomic_load(&peer->has_proved_key) || atomic_load(&peer->handle) >= 0;
-            if (!has_connection || !peer_entry_is_revoked(peer))
-                continue;
-            close_connections(peer);
-            skein_wake_all(&peer->wake);
-        }
+    for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
+        bool has_connection = atomic_load(&peer->has_proved_key) || atomic_load(&peer->handle) >= 0;
+        if (!has_connection || !peer_entry_is_revoked(peer))
+            continue;
+        close_connections(peer);
+        skein_wake_all(&peer->wake);
     }
 }
 
@@ -194,7 +129,7 @@ carry_out(const struct errand *errand)
     if (table->is_closed)
         return;
     if (!peer)
-        peer = add_peer(table, errand->node);
+        peer = meet(table, errand->node);
     if (errand->is_connected)
         note_connection(peer, errand);
     skein_wake_all(&peer->wake);
@@ -213,7 +148,7 @@ on_post(void *arg)
 {
     struct errand *errand = arg;
     carry_out(errand);
-    unref(errand->table);
+    peer_table_unref(errand->table);
     mem_free(errand);
 }
 
@@ -234,6 +169,12 @@ submit(struct errand errand)
     return false;
 }
 
+bool
+peer_table_has_detector(const struct peer_table *table)
+{
+    return table && table->election_ns != 0;
+}
+
 /* ---- evidence ---- */
 
 void
@@ -241,7 +182,7 @@ peer_table_on_connected(struct peer_table *table, uint32_t node, const struct sk
                         const struct skein_public_key *key)
 {
     struct errand errand = {table, node, .is_connected = true};
-    if (!table || node == table->node)
+    if (!peer_table_has_detector(table) || node == table->node)
         return;
     if (addr)
         errand.addr = *addr;
@@ -284,13 +225,11 @@ static void
 find_longest_round_trip(struct peer_table *table, uint64_t now_ns)
 {
     uint64_t max_ns = 0;
-    for (uint32_t i = 0; i < PEER_TABLE_BUCKETS; i++) {
-        for (struct peer_entry *peer = atomic_load(&table->buckets[i]); peer; peer = peer->next) {
-            uint64_t seen_ns =
-                amount_max(atomic_load(&peer->heard_ns), atomic_load(&peer->measured_ns));
-            if (now_ns < seen_ns + LEFT_NS)
-                max_ns = amount_max(max_ns, peer_table_round_trip_ns(table, peer->node));
-        }
+    for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
+        uint64_t seen_ns =
+            amount_max(atomic_load(&peer->heard_ns), atomic_load(&peer->measured_ns));
+        if (now_ns < seen_ns + LEFT_NS)
+            max_ns = amount_max(max_ns, peer_table_round_trip_ns(table, peer->node));
     }
     atomic_store(&table->round_trip_max_ns, max_ns);
 }
@@ -517,14 +456,12 @@ peer_table_has_just_declined(const struct peer_table *table)
 void
 peer_table_announce_crash(struct peer_table *table)
 {
-    for (uint32_t i = 0; table && i < PEER_TABLE_BUCKETS; i++) {
-        for (struct peer_entry *peer = atomic_load(&table->buckets[i]); peer; peer = peer->next) {
-            int handle = atomic_exchange(&peer->handle, -1);
-            if (handle < 0)
-                continue;
-            echo_send_alarm(handle, &peer->alarm);
-            (void)atomic_compare_exchange_strong(&peer->handle, &(int){-1}, handle);
-        }
+    for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
+        int handle = atomic_exchange(&peer->handle, -1);
+        if (handle < 0)
+            continue;
+        echo_send_alarm(handle, &peer->alarm);
+        (void)atomic_compare_exchange_strong(&peer->handle, &(int){-1}, handle);
     }
 }
 

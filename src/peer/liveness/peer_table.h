@@ -1,10 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef PEER_TABLE_H
-#define PEER_TABLE_H
+#ifndef PEER_LIVENESS_PEER_TABLE_H
+#define PEER_LIVENESS_PEER_TABLE_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
+#include "peer/table.h"
 #include "peer/timeouts.h"
 
 /*
@@ -23,13 +21,8 @@
  * These functions run on any shard, do not suspend, and accept a NULL @table and any @node.
  */
 
-struct peer_table;
-struct replica_link;
-struct skein_addr;
-struct skein_public_key;
-
-/* link_peer_table - the table of a node's link, which owns it; NULL if it has none. */
-struct peer_table *link_peer_table(const struct replica_link *link);
+/* peer_table_has_detector - whether @table gathers evidence at all. */
+bool peer_table_has_detector(const struct peer_table *table);
 
 /* ---- evidence ---- */
 

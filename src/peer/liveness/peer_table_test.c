@@ -18,7 +18,8 @@
 #include "core/io/echo.h"
 #include "net/identity/digest.h"
 #include "peer/liveness/internal.h"
-#include "peer/liveness/peer_entry.h"
+#include "peer/liveness/ping_meter.h"
+#include "peer/table/entry.h"
 #include "peer/liveness/peer_path.h"
 #include "skein/shard.h"
 #include "skein/stream.h"
@@ -268,6 +269,8 @@ fake_open(void (*serve)(int handle, enum ping_protocol protocol), struct link_se
     skein_assert(skein_socket_local_addr(fake.listener, &fake.addr) == 0);
     skein_scope_init(&fake.scope);
     skein_assert(skein_spawn(&fake.scope, "fake", fake_main, NULL, SKEIN_STACK_SMALL) == 0);
+    if (key)
+        peer_table_set_member(fake.table, &(struct replica_peer){.node = 2, .key = *key});
     peer_table_on_connected(fake.table, 2, &fake.addr, key);
 }
 
@@ -341,12 +344,11 @@ struct keyed_node {
 
 static struct keyed_node nodes[3]; /* a stranger who poses as node 2, and the nodes 1 and 2 */
 static int keyed_listener;
-static bool is_removed; /* node 2 */
 
-static bool
-is_key_listed(void *owner, const struct skein_public_key *key)
+static void
+list_member(struct peer_table *table, uint32_t node, const struct skein_public_key *key)
 {
-    return !is_removed;
+    peer_table_set_member(table, &(struct replica_peer){.node = node, .key = *key});
 }
 
 static void
@@ -423,16 +425,14 @@ try_removed_node(void)
 {
     struct peer_table *table = nodes[1].table;
     struct echo_seal seal;
-    table->is_key_listed = is_key_listed;
     int handle = dial_as(&nodes[2], PING_KEYED, &seal);
-    peer_table_review_keys(table);
+    list_member(table, 2, &nodes[2].key.public_key);
     expect_answer(handle, &seal, 0);
-    is_removed = true;
-    peer_table_review_keys(table);
+    peer_table_drop_member(table, 2);
     expect_closed(handle);
     skein_assert(dial_as(&nodes[2], PING_KEYED, &seal) < 0);
     skein_assert(dial_as(&nodes[2], PING_PLAINTEXT, &seal) < 0);
-    is_removed = false; /* it is added again */
+    list_member(table, 2, &nodes[2].key.public_key);
 }
 
 /* Anybody can hang up on a keyed ping, so that is no reason to try plaintext. */
@@ -505,6 +505,7 @@ authenticate_pings(void *arg)
     }
     for (uint32_t i = 0; i < 3; i++) {
         uint32_t other = i == 1 ? 2 : 1;
+        list_member(nodes[i].table, other, &nodes[other].key.public_key);
         peer_table_on_connected(nodes[i].table, other, NULL, &nodes[other].key.public_key);
     }
     skein_scope_init(&scope);

@@ -8,7 +8,7 @@
  * peer has a key, an answer counts only if it is authenticated (sealed) with the secret that was
  * exchanged in a handshake with that key.
  */
-#include "peer/liveness/peer_entry.h"
+#include "peer/table/entry.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -20,6 +20,8 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "peer/liveness/internal.h"
+#include "peer/liveness/peer_table.h"
+#include "peer/liveness/ping_meter.h"
 #include "skein/shard.h"
 
 /* How long to keep dialling. It exceeds the timeouts of the link's and the mesh's connections. */

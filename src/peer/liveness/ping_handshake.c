@@ -16,11 +16,12 @@
  * only while the cluster lists that key. Once it knows a key, it accepts no plaintext from that
  * peer. So the connection of a stranger or of a removed node never reaches the thread.
  */
-#include "peer/liveness/peer_entry.h"
+#include "peer/table/entry.h"
 
 #include <string.h>
 
 #include "net/identity/digest.h"
+#include "peer/liveness/peer_table.h"
 #include "skein/shard.h"
 #include "skein/tls.h"
 

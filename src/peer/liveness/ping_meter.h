@@ -2,8 +2,7 @@
 #ifndef PEER_LINK_PING_METER_H
 #define PEER_LINK_PING_METER_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "peer/table/entry.h"
 
 /*
  * Judges from the delays of a peer's pings when it is silent or unreliable
@@ -13,17 +12,6 @@
 
 /* The cap, in election timeouts, on the adaptive threshold and on what one outage counts for. */
 #define PING_TIMEOUTS_MAX 2u
-
-struct ping_meter {
-    uint64_t timeout_ns;
-    uint64_t peak_ns[2]; /* the longest delay in the current window and in the one before */
-    uint64_t window;
-    uint64_t lone_delay_ns, lone_ns; /* a long delay of an otherwise prompt peer, and its time */
-    uint64_t round_trip_ns[2];       /* the last two samples */
-    uint64_t bucket_ns;              /* the leaky bucket of outages, as of `outage_ns` */
-    uint64_t outage_ns;              /* when an outage was last observed; 0: never */
-    uint64_t counted_ns; /* how much of the current outage is in the bucket; 0 without an outage */
-};
 
 /* ping_meter_threshold_ns - return how long a ping may go unanswered before the peer is silent. */
 uint64_t ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns);

@@ -59,8 +59,7 @@ struct link_tcp_options {
      * May be NULL. */
     const struct replica_relays *relays;
     const char *data_dir; /* where a link with relays keeps its peers' addresses; may be NULL */
-    /* The election timeout. If it is 0, the link has no peer table (peer/liveness/peer_table.h).
-     */
+    /* The election timeout. If it is 0, the node has no failure detector. */
     uint64_t election_ns;
     uint64_t tick_ns; /* the heartbeat interval, for timeout_keep_alive_ns */
 };
@@ -86,9 +85,6 @@ struct link_guest {
     void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
     /* Like on_connection, for a QUIC stream. Only a link with relays calls this. */
     void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
-    /* Returns whether @key belongs to a node that the guest knows, even if it is not a peer of the
-     * link. Must not suspend. */
-    bool (*knows_key)(struct link_guest *guest, const struct skein_public_key *key);
 };
 
 /* link_tcp_share_port - pass connections that begin with LINK_GUEST_MAGIC to @guest; NULL refuses
@@ -97,9 +93,6 @@ void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
 
 /* link_tcp_listen_addr - where @link listens; all zero if it is of another kind. */
 struct skein_addr link_tcp_listen_addr(struct replica_link *link);
-/* link_tcp_locate - call the `locate` of @link, if it has one. */
-void link_tcp_locate(struct replica_link *link, const struct skein_public_key *key,
-                     struct skein_addr *addr);
 
 /* link_secure_quic - return the QUIC endpoint of a started link, on which other protocols can be
  * served too. Returns NULL if @link has none. */

@@ -67,7 +67,7 @@ control_quic(const struct replica *replica)
 const struct skein_public_key *
 control_own_key(const struct replica *replica)
 {
-    return replica->host->keys.own ? &replica->host->keys.own->key : NULL;
+    return replica->host->keys->own ? &replica->host->keys->own->key : NULL;
 }
 
 uint64_t

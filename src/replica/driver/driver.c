@@ -22,6 +22,8 @@ replica_driver_open(void)
     skein_waitq_init(&driver->wake);
     list_init(&driver->due);
     list_init(&driver->held);
+    for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
+        list_init(&driver->attempts.buckets[i]);
     wave_init(&driver->wave);
     outcomes_init(&driver->outcomes);
     return driver;
@@ -30,7 +32,7 @@ replica_driver_open(void)
 void
 replica_driver_use_peer_table(struct driver *driver, struct peer_table *table)
 {
-    driver->peer_table = table;
+    driver->peer_table = peer_table_has_detector(table) ? table : NULL;
 }
 
 void

@@ -84,6 +84,7 @@ host_create(const struct replica_options *options)
     if (!options->progress)
         host->options.progress = host->own_progress = progress_board_open();
     host->link = options->link;
+    host->nodes = link_peer_table(options->link);
     host->data_dir = mem_strdup(options->data_dir);
     host->wal_dir = mem_alloc(strlen(options->data_dir) + 5);
     sprintf(host->wal_dir, "%s/wal", options->data_dir);
@@ -112,15 +113,13 @@ host_create(const struct replica_options *options)
     skein_scope_init(&host->wal_scope);
     host->driver = options->driver ? options->driver : replica_driver_open();
     if (!options->driver)
-        replica_driver_use_peer_table(host->driver, link_peer_table(options->link));
+        replica_driver_use_peer_table(host->driver, host->nodes);
     driver_init_host(host);
     skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());
     list_init(&host->room.pins);
     list_init(&host->checkpoints.due);
     skein_waitq_init(&host->checkpoints.wake);
-    for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
-        list_init(&host->forwarding.buckets[i]);
     list_init(&host->forwarding.long_replies);
     skein_assert(options->peer_count <= REPLICA_NODES_MAX);
     for (uint32_t i = 0; i < options->peer_count; i++) {
@@ -398,6 +397,7 @@ host_free(struct host *host)
     if (host->link_started)
         forward_flush_replies(host);
     forward_long_expire(host);
+    host->nodes = NULL; /* it ends with the link */
     if (host->link)
         host->link->ops->stop(host->link);
     recover_close_log(host);
@@ -405,6 +405,7 @@ host_free(struct host *host)
         (void)!skein_wait(&host->requests.idle_wake, SKEIN_NEVER);
     for (uint32_t i = 0; i < host->group_count; i++)
         replica_destroy(host->groups[i]);
+    keys_deinit(host);
     if (!host->options.driver)
         replica_driver_close(host->driver);
     if (host->lock >= 0)
@@ -413,7 +414,6 @@ host_free(struct host *host)
     for (uint32_t i = 0; i < host->peer_count; i++)
         host_peer_deinit(peer_at(host, i));
     wire_writer_deinit(&host->reply);
-    keys_deinit(host);
     progress_board_close(host->own_progress);
     mem_free(host->ahead.list);
     mem_free(host->groups);

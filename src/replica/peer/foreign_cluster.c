@@ -300,9 +300,9 @@ foreign_cluster_tick(struct host *host, uint64_t now_ns)
 static uint32_t
 find_recovered_node(const struct host *host, const uint8_t successor[CLUSTER_ID_BYTES])
 {
-    for (uint32_t i = 0; i < host->known.count; i++)
-        if (cluster_id_was_recovered_on(successor, roster_at(&host->known, i)->node))
-            return roster_at(&host->known, i)->node;
+    for (uint32_t i = 0; i < host->known_count; i++)
+        if (cluster_id_was_recovered_on(successor, host->known[i]))
+            return host->known[i];
     return 0;
 }
 
@@ -431,7 +431,7 @@ static bool
 prefers_other(const struct host *host, const struct link_claim *claim, uint64_t now_ns)
 {
     uint64_t own_ns = amount_max(host->started_ns, host->foreign_cluster.own_serves_ns);
-    if (!claim->serves || !is_foreign(host, claim) || host->keys.ticket.count > 0 ||
+    if (!claim->serves || !is_foreign(host, claim) || host->keys->ticket.count > 0 ||
         now_ns - own_ns <= ASK_NS || !foreign_cluster_is_unadmitted(host))
         return false;
     return relation_of(host, claim->cluster) != DESCENT_ANCESTOR;
@@ -505,7 +505,7 @@ foreign_cluster_on_unknown_peer(void *owner, uint32_t node, const struct link_cl
     if (!is_foreign(host, claim))
         return LINK_WELCOME;
     /* With keys, anybody can dial and claim. That stops only a cluster which has not served yet. */
-    if (!host->keys.own || listens || admission_vouches(host, claim->cluster, credential))
+    if (!host->keys->own || listens || admission_vouches(host, claim->cluster, credential))
         judge_claim(host, node, claim, (struct descent_meeting){.other_lists_us = true});
     else
         report_meeting(host, node, claim->cluster, DESCENT_STAY);

@@ -19,22 +19,24 @@ former_leave_behind(struct host *host)
 {
     if (!host->identity.recovered)
         return;
-    host->former.left_behind = host->configured;
-    roster_drop(&host->former.left_behind, host->options.node);
-    for (uint32_t i = 0; i < host->former.left_behind.count; i++)
-        roster_drop(&host->configured, roster_at(&host->former.left_behind, i)->node);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        peer_at(host, i)->is_left_behind = true;
+        roster_drop(&host->configured, peer_at(host, i)->node);
+    }
+    host->former.left_behind_count = host->peer_count;
 }
 
 void
 former_tick(struct host *host, uint64_t now_ns)
 {
-    if (host->former.left_behind.count == 0 || now_ns < host->former.next_warning_ns)
+    if (host->former.left_behind_count == 0 || now_ns < host->former.next_warning_ns)
         return;
     host->former.next_warning_ns = now_ns + WARNING_NS;
-    for (uint32_t i = 0; i < host->former.left_behind.count; i++) {
-        uint32_t node = roster_at(&host->former.left_behind, i)->node;
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        uint32_t node = peer_at(host, i)->node;
         struct wire_writer out = {0};
-        if (roster_find(&host->known, node) || !host->link->ops->connected(host->link, node))
+        if (!peer_at(host, i)->is_left_behind || host_knows(host, node) ||
+            !host->link->ops->connected(host->link, node))
             continue;
         envelope_put_recovered(&out, host->identity.former, host->identity.map.cluster);
         (void)!outbox_send_writer(host, node, &out);
@@ -59,7 +61,7 @@ former_on_message(struct host *host, uint32_t from, struct bytes message)
     if (memcmp(former, host->identity.map.cluster, sizeof former) != 0)
         return;
     /* An emptied node that has only heard of that cluster has nothing to leave behind. */
-    if (foreign_cluster_is_unadmitted(host) && host->keys.ticket.count == 0) {
+    if (foreign_cluster_is_unadmitted(host) && host->keys->ticket.count == 0) {
         host->foreign_cluster.successor_node = from;
         driver_signal(host);
         return;

@@ -90,12 +90,13 @@ loading_tick(struct replica *replica)
 }
 
 void
-loading_on_answer(void *host, uint32_t node, const struct link_loading *figures)
+loading_on_answer(void *owner, uint32_t node, const struct link_loading *figures)
 {
-    struct peer *peer = host_peer(host, node);
-    if (!peer)
+    struct host *host = owner;
+    const struct peer *peer = host_peer(host, node);
+    if (!peer || !host->nodes)
         return;
-    struct peer_loading *loading = &peer->loading;
+    struct peer_loading *loading = &peer_table_edit_profile(host->nodes, node)->loading;
     uint64_t now_ns = skein_now_ns();
     if (peer->path.heard_ns >= loading->answered_ns) /* it has run since its last load */
         *loading = (struct peer_loading){.advanced_ns = now_ns};

@@ -34,6 +34,6 @@ void loading_tick(struct replica *replica);
 /* ---- on its peers ---- */
 
 /* loading_on_answer - for struct replica_link_handler. */
-void loading_on_answer(void *host, uint32_t node, const struct link_loading *figures);
+void loading_on_answer(void *owner, uint32_t node, const struct link_loading *figures);
 
 #endif

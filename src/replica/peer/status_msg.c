@@ -76,15 +76,16 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
 static void
 tell(struct host *host, struct peer *peer, bool only_news)
 {
+    const struct peer_profile *own = peer_table_profile(host->nodes, host->options.node);
     struct wire_writer out = {0};
     struct envelope_status_msg status_msg = {.rank = (uint8_t)host->options.election_rank,
-                                             .client = host->status_msg.client_addr,
+                                             .client = own->client_addr,
                                              .load = balance_told(host),
                                              .edition = edition_known(host),
                                              .wall_ms = trusted_own_ms(&host->steady_clock)};
     status_msg.shortage = host->status_msg.shortage;
     status_msg.room_bytes = host->status_msg.room_bytes;
-    memcpy(status_msg.client_host, host->status_msg.client_host, sizeof status_msg.client_host);
+    memcpy(status_msg.client_host, own->client_host, sizeof status_msg.client_host);
     status_msg.write_rate = host->room.own_rate;
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
     status_msg.declines = sickness_declines(host);
@@ -119,7 +120,7 @@ tell(struct host *host, struct peer *peer, bool only_news)
 static bool
 can_tell(struct host *host, const struct peer *peer)
 {
-    return !peer->is_removed && roster_find(&host->known, peer->node) &&
+    return !peer->is_removed && host_knows(host, peer->node) &&
            host->link->ops->connected(host->link, peer->node);
 }
 
@@ -188,6 +189,14 @@ compare_timing(struct host *host, uint32_t from, const struct envelope_status_ms
             own_ns / MS_NS, from, leaders_ns / MS_NS);
 }
 
+static void
+note_profile(struct peer_profile *profile, const struct envelope_status_msg *status_msg)
+{
+    profile->client_addr = status_msg->client;
+    memcpy(profile->client_host, status_msg->client_host, sizeof profile->client_host);
+    profile->links = status_msg->reach;
+}
+
 void
 status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
 {
@@ -228,9 +237,8 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     peer->edition = status_msg.edition;
     if (news)
         edition_heard(host);
-    peer->client_addr = status_msg.client;
-    memcpy(peer->client_host, status_msg.client_host, sizeof peer->client_host);
-    peer->reach = status_msg.reach;
+    if (host->nodes)
+        note_profile(peer_table_edit_profile(host->nodes, from), &status_msg);
     peer->shortage = status_msg.shortage;
     peer->room_bytes = status_msg.room_bytes;
     peer->write_rate = status_msg.write_rate;
@@ -241,37 +249,41 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
         sickness_on_complaint(host, peer->status_msg_ns);
 }
 
+/* Returns the profile of @node, or an empty one if it is no longer a peer. */
+static const struct peer_profile *
+profile_of(struct host *host, uint32_t node)
+{
+    bool is_known = node == host->options.node || host_peer(host, node);
+    return peer_table_profile(is_known ? host->nodes : NULL, node);
+}
+
 struct skein_addr
 status_msg_client(struct host *host, uint32_t node)
 {
-    const struct peer *peer = host_peer(host, node);
-    if (node == host->options.node)
-        return host->status_msg.client_addr;
-    return peer ? peer->client_addr : (struct skein_addr){0};
+    return profile_of(host, node)->client_addr;
 }
 
 void
 replica_advertise(struct replica *replica, const struct skein_addr *client_addr)
 {
-    replica->host->status_msg.client_addr = *client_addr;
-    replica->host->status_msg.next_ns = 0;
+    struct host *host = replica->host;
+    peer_table_edit_profile(host->nodes, host->options.node)->client_addr = *client_addr;
+    host->status_msg.next_ns = 0;
 }
 
 void
 replica_advertise_host(struct replica *replica, const char *name)
 {
-    snprintf(replica->host->status_msg.client_host, sizeof replica->host->status_msg.client_host,
-             "%s", name);
-    replica->host->status_msg.next_ns = 0;
+    struct host *host = replica->host;
+    struct peer_profile *own = peer_table_edit_profile(host->nodes, host->options.node);
+    snprintf(own->client_host, sizeof own->client_host, "%s", name);
+    host->status_msg.next_ns = 0;
 }
 
 const char *
 replica_client_host(struct replica *replica, uint32_t node)
 {
-    const struct peer *peer = host_peer(replica->host, node);
-    if (node == replica->host->options.node)
-        return replica->host->status_msg.client_host;
-    return peer ? peer->client_host : "";
+    return profile_of(replica->host, node)->client_host;
 }
 
 const char *
@@ -370,17 +382,18 @@ replica_nodes(struct replica *replica, struct replica_node out_nodes[REPLICA_NOD
     const struct host *host = replica->host;
     uint64_t now_ns = skein_now_ns();
     uint32_t count = 0;
-    out_nodes[count++] = (struct replica_node){.node = host->options.node,
-                                               .client = host->status_msg.client_addr,
-                                               .is_witness = host->options.witness,
-                                               .is_up = true};
+    out_nodes[count++] =
+        (struct replica_node){.node = host->options.node,
+                              .client = status_msg_client(replica->host, host->options.node),
+                              .is_witness = host->options.witness,
+                              .is_up = true};
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
         if (peer->is_removed || !peer->has_status_msg || members_find(replica, peer->node) < 0)
             continue;
         out_nodes[count++] = (struct replica_node){
             .node = peer->node,
-            .client = peer->client_addr,
+            .client = status_msg_client(replica->host, peer->node),
             .is_witness = witness_is(replica->config.ids[members_find(replica, peer->node)]),
             .is_up = is_up(host, peer, now_ns)};
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/reconfig/reconfig.h"
+#include "peer/rotation.h"
 #include "peer/wire/hello.h"
 
 #include <inttypes.h>
@@ -11,7 +12,6 @@
 #include "obs/log.h"
 #include "replica/cluster_time.h"
 #include "replica/fence.h"
-#include "replica/keys/endorsement.h"
 #include "peer/conn/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "replica/reconfig/join_wait.h"
@@ -23,7 +23,7 @@
 #include "skein/error.h"
 #include "skein/shard.h"
 
-#define CREDENTIAL_ENDORSEMENT 1
+/* These kinds of credentials follow CREDENTIAL_ENDORSEMENT. */
 #define CREDENTIAL_TICKET 2
 #define CREDENTIAL_USED_TICKET 3
 
@@ -35,31 +35,28 @@ void
 admission_credential(void *owner, struct wire_writer *out)
 {
     struct host *host = owner;
-    const struct replica_keys *own = host->keys.own;
+    const struct replica_keys *own = host->keys->own;
     bool was_let_in = host->identity.let_in_index || host->groups[0]->removal.was_member;
-    if (host->keys.ticket.count && !was_let_in) {
+    if (host->keys->ticket.count && !was_let_in) {
         char place[REPLICA_PLACE_BYTES];
-        replica_place_format(roster_find(&host->keys.given, host->options.node), place);
+        replica_place_format(roster_find(&host->keys->given, host->options.node), place);
         wire_put_u8(out, CREDENTIAL_TICKET);
         wire_put_u8(out, (uint8_t)strlen(place));
         wire_put_raw(out, place, strlen(place));
-        wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
-    } else if (replica_key_is_set(&own->previous)) {
-        struct wire_writer body = {0};
-        endorsement_put(&body, host->identity.name, host->options.node, &own->key);
-        wire_put_u8(out, CREDENTIAL_ENDORSEMENT);
-        own->sign(own, true, body.data, body.count, wire_put_space(out, SKEIN_SIGNATURE_BYTES));
-        wire_writer_deinit(&body);
-    } else if (host->keys.ticket.count) {
+        wire_put_raw(out, host->keys->ticket.data, host->keys->ticket.count);
+        return;
+    }
+    bool is_rotating = rotation_put_credential(own, host->identity.name, host->options.node, out);
+    if (!is_rotating && host->keys->ticket.count) {
         wire_put_u8(out, CREDENTIAL_USED_TICKET);
-        wire_put_raw(out, host->keys.ticket.data, host->keys.ticket.count);
+        wire_put_raw(out, host->keys->ticket.data, host->keys->ticket.count);
     }
 }
 
 bool
 admission_vouches(const struct host *host, const uint8_t cluster[16], struct bytes credential)
 {
-    const struct replica_keys *own = host->keys.own;
+    const struct replica_keys *own = host->keys->own;
     struct ticket ticket;
     if (!own || credential.count == 0 || credential.data[0] != CREDENTIAL_USED_TICKET)
         return false;
@@ -67,18 +64,6 @@ admission_vouches(const struct host *host, const uint8_t cluster[16], struct byt
     return ticket_decode(data, &ticket) == 0 &&
            memcmp(ticket.cluster, cluster, sizeof ticket.cluster) == 0 &&
            ticket_is_signed_by(data, &own->key, own->verify);
-}
-
-static bool
-is_endorsed(const struct host *host, const struct replica_peer *member,
-            const struct skein_public_key *key, const uint8_t *signature)
-{
-    struct wire_writer body = {0};
-    endorsement_put(&body, host->identity.name, member->node, key);
-    bool good = replica_key_is_set(&member->key) &&
-                host->keys.own->verify(&member->key, body.data, body.count, signature);
-    wire_writer_deinit(&body);
-    return good;
 }
 
 static enum link_verdict
@@ -89,7 +74,7 @@ check_ticket(const struct host *host, uint32_t node, struct bytes data, struct t
         memcmp(out_ticket->cluster, host->identity.map.cluster, sizeof out_ticket->cluster) != 0)
         return LINK_TICKET_INVALID;
     const struct replica_peer *issuer = roster_find(roster, out_ticket->issuer);
-    if (!issuer || !ticket_is_signed_by(data, &issuer->key, host->keys.own->verify))
+    if (!issuer || !ticket_is_signed_by(data, &issuer->key, host->keys->own->verify))
         return LINK_TICKET_INVALID;
     if (roster_ticket_is_used(roster, out_ticket->id))
         return LINK_TICKET_USED;
@@ -172,18 +157,19 @@ admission_judge(void *owner, uint32_t node, const struct skein_public_key *key,
     bool is_for_relay = node == LINK_RELAY_APPLICANT;
     if (is_for_relay)
         node = wire_get_u16(&in);
+    credential = bytes_borrow(in.at, wire_left(&in));
     uint8_t kind = wire_get_u8(&in);
     if (host->failure < 0 || host->ending)
         return LINK_NOT_YET;
     if (kind == CREDENTIAL_TICKET)
         return is_for_relay ? check_for_relay(host, node, key, in) : redeem(host, node, key, in);
     bool bootstrapped = host->bootstrap.state != BOOTSTRAP_UNINITIALIZED;
-    const struct replica_peer *member =
-        roster_find(bootstrapped ? &host->known : &host->keys.given, node);
-    if (!member)
+    if (bootstrapped ? !host_knows(host, node) : !roster_find(&host->keys->given, node))
         return LINK_WRONG_NODE;
-    bool endorsed = kind == CREDENTIAL_ENDORSEMENT && wire_left(&in) == SKEIN_SIGNATURE_BYTES &&
-                    is_endorsed(host, member, key, in.at);
+    struct replica_peer member;
+    bool endorsed =
+        host->keys->own && peer_table_listing(host->nodes, PEER_MEMBERS, node, &member) &&
+        rotation_endorses(host->keys->own, host->identity.name, node, &member.key, key, credential);
     return endorsed ? LINK_WELCOME : LINK_WRONG_KEY;
 }
 
@@ -194,7 +180,7 @@ admission_on_ticket_refused(void *owner, uint32_t node, enum link_verdict verdic
     char judge[32] = "the cluster's relay";
     if (node != LINK_RELAY_APPLICANT)
         snprintf(judge, sizeof judge, "node %u, the leader,", node);
-    if (host->keys.ticket.count && host->groups[0]->applied_index == 0)
+    if (host->keys->ticket.count && host->groups[0]->applied_index == 0)
         host_fail(host, -SKEIN_EREFUSED,
                   "%s does not admit this node: %s; get a new ticket with skein "
                   "cluster invite, and start with an empty data directory",
@@ -204,7 +190,7 @@ admission_on_ticket_refused(void *owner, uint32_t node, enum link_verdict verdic
 bool
 replica_has_key(const struct replica *replica)
 {
-    return replica->host->keys.own != NULL;
+    return replica->host->keys->own != NULL;
 }
 
 /* ---- issuing ---- */
@@ -222,8 +208,8 @@ static uint32_t
 next_number(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
     uint32_t node = roster->peers[roster->count - 1].node;
-    if (host->keys.last_invited > node)
-        node = host->keys.last_invited;
+    if (host->keys->last_invited > node)
+        node = host->keys->last_invited;
     for (uint32_t tried = 0; tried < UINT16_MAX; tried++) {
         node = node % UINT16_MAX + 1;
         if (!roster_find(roster, node) && !open_tickets_hold(open, node) &&
@@ -238,7 +224,7 @@ next_number(const struct host *host, const struct roster *roster, const struct o
 static uint64_t
 next_id(const struct host *host, const struct roster *roster, const struct open_tickets *open)
 {
-    uint64_t id = MAX(MAX(host->keys.last_ticket, open->last_id), roster->ticket_floor);
+    uint64_t id = MAX(MAX(host->keys->last_ticket, open->last_id), roster->ticket_floor);
     for (uint32_t i = 0; i < roster->count; i++)
         if (roster_at(roster, i)->ticket > id)
             id = roster_at(roster, i)->ticket;
@@ -252,9 +238,9 @@ object(const struct host *host, const struct replica_invitation *invitation)
     const struct replica_peer *self = roster_find(roster, host->options.node);
     if (is_data_node(host, invitation->invited.node))
         return "a data node has that number; choose another";
-    if (!host->keys.own || !self || !replica_key_is_set(&self->key))
+    if (!host->keys->own || !self || !replica_key_is_set(&self->key))
         return "tickets need a cluster whose members have keys (see skein-keys(7))";
-    if (!skein_public_key_equal(&self->key, &host->keys.own->key))
+    if (!skein_public_key_equal(&self->key, &host->keys->own->key))
         return "the leader's new key is not recorded yet: try again";
     if (invitation->valid_s == 0 || invitation->valid_s > REPLICA_TICKET_VALID_S_MAX)
         return "a ticket must be valid for 1 second to 30 days";
@@ -308,14 +294,14 @@ issue(struct replica *replica, const struct replica_invitation *invitation,
                             .tick_ns = host->options.tick_ns,
                             .election_ticks = host->options.election_ticks,
                             .learner = invitation->learner,
-                            .over_tcp = host->keys.own->over_tcp,
+                            .over_tcp = host->keys->own->over_tcp,
                             .issuer = host->options.node,
                             .invited = invitation->invited,
                             .members.count = roster->count};
     if (relays)
         ticket.relays = *relays;
     if (ticket.invited.node == 0)
-        ticket.invited.node = host->keys.last_invited = next_number(host, roster, &open);
+        ticket.invited.node = host->keys->last_invited = next_number(host, roster, &open);
     if (ticket.invited.node == 0) {
         snprintf(out_why, 512, "open tickets have all node numbers; name one, or let them expire");
         return -SKEIN_EINVALID;
@@ -329,8 +315,8 @@ issue(struct replica *replica, const struct replica_invitation *invitation,
         ticket.members.peers[i].ticket = 0;
         ticket.members.peers[i].to_promote = false;
     }
-    host->keys.last_ticket = ticket.id;
-    ticket_encode(out_ticket, &ticket, host->keys.own);
+    host->keys->last_ticket = ticket.id;
+    ticket_encode(out_ticket, &ticket, host->keys->own);
     obs_log(OBS_INFO, "replica", "ticket issued", "node=%u for=%u valid_s=%" PRIu64,
             host->options.node, ticket.invited.node, invitation->valid_s);
     return 0;

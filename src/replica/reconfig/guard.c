@@ -40,11 +40,11 @@ lacks_key(const struct replica *replica, const struct replica_peer *wanted)
     const struct host *host = replica->host;
     const struct replica_peer *listed = roster_find(members_roster(replica), wanted->node);
     struct skein_public_key shown;
-    if (!listed || !host->keys.own || !replica_key_is_set(&wanted->key) ||
+    if (!listed || !host->keys->own || !replica_key_is_set(&wanted->key) ||
         skein_public_key_equal(&listed->key, &wanted->key))
         return false;
     if (wanted->node == host->options.node)
-        shown = host->keys.own->key;
+        shown = host->keys->own->key;
     else if (!host->link->ops->peer_key(host->link, wanted->node, &shown))
         return true;
     return !skein_public_key_equal(&shown, &wanted->key);

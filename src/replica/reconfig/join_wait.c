@@ -29,7 +29,7 @@ is_listed(const struct host *host, uint32_t node)
 static struct join_wait *
 find(const struct host *host, uint32_t node)
 {
-    struct join_wait *waits = host->keys.waits;
+    struct join_wait *waits = host->keys->waits;
     for (uint32_t i = 0; waits && i < REPLICA_NODES_MAX; i++)
         if (waits[i].node == node && is_current(waits[i].last_ns))
             return &waits[i];
@@ -39,9 +39,9 @@ find(const struct host *host, uint32_t node)
 static struct join_wait *
 find_oldest(struct host *host)
 {
-    if (!host->keys.waits)
-        host->keys.waits = mem_zalloc(REPLICA_NODES_MAX * sizeof *host->keys.waits);
-    struct join_wait *waits = host->keys.waits, *oldest = waits;
+    if (!host->keys->waits)
+        host->keys->waits = mem_zalloc(REPLICA_NODES_MAX * sizeof *host->keys->waits);
+    struct join_wait *waits = host->keys->waits, *oldest = waits;
     for (uint32_t i = 1; i < REPLICA_NODES_MAX; i++)
         if (waits[i].last_ns < oldest->last_ns)
             oldest = &waits[i];
@@ -70,7 +70,7 @@ join_wait_note(struct host *host, uint32_t node, const char *format, ...)
 uint32_t
 replica_join_waits(const struct replica *replica, struct join_wait out_waits[REPLICA_NODES_MAX])
 {
-    const struct join_wait *waits = replica->host->keys.waits;
+    const struct join_wait *waits = replica->host->keys->waits;
     uint32_t count = 0;
     for (uint32_t i = 0; waits && replica_leads(replica) && i < REPLICA_NODES_MAX; i++) {
         const struct replica_peer *listed = roster_find(members_roster(replica), waits[i].node);
@@ -97,7 +97,7 @@ void
 join_wait_on_answer(void *owner, uint32_t from, const char *reason)
 {
     struct host *host = owner;
-    host->keys.put_off_ns = skein_now_ns();
+    host->keys->put_off_ns = skein_now_ns();
     if (reason)
         join_wait_note(host, host->options.node, "%s", reason);
 }
@@ -106,14 +106,14 @@ const char *
 join_wait_own(const struct host *host)
 {
     const struct replica *first = host->groups[0];
-    if (host->keys.ticket.count == 0 || host->identity.let_in_index || first->removal.was_member)
+    if (host->keys->ticket.count == 0 || host->identity.let_in_index || first->removal.was_member)
         return NULL;
     const struct join_wait *wait = find(host, host->options.node);
     if (wait)
         return wait->why;
     if (first->phase != REPLICA_FORMING)
         return NULL;
-    if (is_current(host->keys.put_off_ns))
+    if (is_current(host->keys->put_off_ns))
         return "none of the members that answer can admit it; if the leader is not listed in its "
                "ticket, get a new ticket";
     return "no member in its ticket answers; check that they run, and that this machine reaches "
@@ -125,8 +125,8 @@ join_wait_tick(struct host *host, uint64_t now_ns)
 {
     const char *why = join_wait_own(host);
     if (!why || now_ns < host->started_ns + JOIN_WAIT_LONG_NS ||
-        now_ns < host->keys.next_warning_ns)
+        now_ns < host->keys->next_warning_ns)
         return;
-    host->keys.next_warning_ns = now_ns + JOIN_WAIT_REPEAT_NS;
+    host->keys->next_warning_ns = now_ns + JOIN_WAIT_REPEAT_NS;
     host_log(host, OBS_WARN, "waits to be admitted with its ticket", "why=\"%s\"", why);
 }

@@ -29,11 +29,16 @@
 void
 keys_init(struct host *host)
 {
-    struct host_keys *keys = &host->keys;
-    keys->own = host->link ? host->link->keys : NULL;
-    if (host->options.ticket.count)
-        keys->ticket = bytes_copy(host->options.ticket.data, host->options.ticket.count);
+    struct host_keys *keys = host->keys = &host->driver->keys;
+    const struct bytes ticket = host->options.ticket;
     host->options.ticket = (struct bytes){0};
+    if (host->options.driver) {
+        skein_assert(!host->link || !host->link->keys);
+        return;
+    }
+    keys->own = host->link ? host->link->keys : NULL;
+    if (ticket.count)
+        keys->ticket = bytes_copy(ticket.data, ticket.count);
     if (!keys->own)
         return;
     refusals_init(host);
@@ -58,9 +63,11 @@ keys_init(struct host *host)
 void
 keys_deinit(struct host *host)
 {
-    bytes_unref(&host->keys.ticket);
-    mem_free(host->keys.waits);
-    host->keys.waits = NULL;
+    if (host->options.driver)
+        return;
+    bytes_unref(&host->keys->ticket);
+    mem_free(host->keys->waits);
+    host->keys->waits = NULL;
 }
 
 /* Copies the key from the options. It copies the host name too if the options and the roster have
@@ -80,13 +87,13 @@ static bool
 is_catching_up(const struct host *host)
 {
     const struct replica *first = host->groups[0];
-    return host->keys.own && first->phase == REPLICA_JOINING && !first->removal.was_member;
+    return host->keys->own && first->phase == REPLICA_JOINING && !first->removal.was_member;
 }
 
 void
 keys_complete(struct host *host, struct roster *peers)
 {
-    struct host_keys *keys = &host->keys;
+    struct host_keys *keys = host->keys;
     bool behind = keys->newer_index > host->groups[0]->applied_index;
     /* A joining node trusts the peer list in its options over the rosters that it replays from the
      * log, because those rosters are older. */
@@ -121,11 +128,12 @@ keys_on_roster(struct host *host, struct bytes message)
         host->counters.undecodable_dropped++;
         return;
     }
-    if (memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
-        index <= host->keys.newer_index || index <= host->groups[0]->applied_index)
+    /* The rosters of partitions have no keys, so their replicas never send this message. */
+    if (host->options.driver || memcmp(cluster, host->identity.map.cluster, sizeof cluster) != 0 ||
+        index <= host->keys->newer_index || index <= host->groups[0]->applied_index)
         return;
-    host->keys.newer = roster;
-    host->keys.newer_index = index;
+    host->keys->newer = roster;
+    host->keys->newer_index = index;
     members_sync_peers(host);
 }
 
@@ -143,20 +151,20 @@ keys_revokes(const struct roster *before, const struct roster *after)
 void
 keys_on_revoked(struct replica *replica)
 {
-    if (replica->host->keys.own)
+    if (replica->host->keys->own)
         replica_want_checkpoint(replica);
 }
 
 const char *
 keys_object(const struct host *host, const struct replica_peer *peer, bool is_member)
 {
-    const struct replica_keys *own = host->keys.own;
+    const struct replica_keys *own = host->keys->own;
     if (replica_key_is_set(&peer->key))
         return own ? NULL
                    : "node %u has a key, but this cluster talks plaintext: move it to keys first";
     if (!own || own->migrating || is_member)
         return NULL;
-    const struct replica_peer *self = roster_find(&host->keys.given, host->options.node);
+    const struct replica_peer *self = roster_find(&host->keys->given, host->options.node);
     if (net_addr_is_loopback(&peer->addr) && net_addr_is_loopback(&self->addr))
         return NULL;
     return "node %u needs a key, as the other members have: give it as NODE=KEY@ADDR:PORT, or let "
@@ -172,7 +180,7 @@ keys_may_change(const struct host *host)
     if (!replica_leads(first) || host->stopping || raft_config_joint(&first->config))
         return false;
     if (first->change.status.state != REPLICA_CHANGE_RUNNING)
-        return skein_now_ns() >= host->keys.next_look_ns;
+        return skein_now_ns() >= host->keys->next_look_ns;
     return members_stalled_ns(first) >=
            (first->change.is_automatic ? STALLED_AUTOMATIC_NS : STALLED_REQUESTED_NS);
 }
@@ -182,7 +190,7 @@ keys_may_change(const struct host *host)
 static bool
 proved_key(struct host *host, const struct replica_peer *peer, struct skein_public_key *out_key)
 {
-    const struct replica_keys *own = host->keys.own;
+    const struct replica_keys *own = host->keys->own;
     if (peer->node != host->options.node)
         return members_answers(host->groups[0], peer->node) &&
                host->link->ops->peer_key(host->link, peer->node, out_key);
@@ -203,7 +211,7 @@ record_keys(struct host *host, struct roster *target)
     for (int pass = 0; pass < 2; pass++)
         for (uint32_t i = 0; i < target->count; i++) {
             struct replica_peer *peer = roster_at(target, i);
-            const struct replica_peer *given = roster_find(&host->keys.given, peer->node);
+            const struct replica_peer *given = roster_find(&host->keys->given, peer->node);
             if (replica_key_is_set(&peer->key) || !given || !replica_key_is_set(&given->key))
                 continue;
             if (pass == 0 && !proved_key(host, peer, &proved))
@@ -289,9 +297,9 @@ check_keyless(struct host *host)
 void
 keys_on_refused(void *owner, uint32_t node)
 {
-    struct peer *peer = host_peer(owner, node);
-    if (peer)
-        peer->key_refused_ns = skein_now_ns();
+    struct host *host = owner;
+    if (host_peer(host, node) && host->nodes)
+        peer_table_edit_profile(host->nodes, node)->key_refused_ns = skein_now_ns();
 }
 
 /* Returns whether a refusal by @peer counts as evidence that this node's key is wrong. On a running
@@ -325,20 +333,21 @@ check_refusals(struct host *host, uint64_t now_ns)
         if (!judges_key(first, peer))
             continue;
         other_count++;
-        refused_count += peer->key_refused_ns && peer->key_refused_ns + REFUSED_NS > now_ns;
+        uint64_t refused_ns = peer_table_profile(host->nodes, peer->node)->key_refused_ns;
+        refused_count += refused_ns && refused_ns + REFUSED_NS > now_ns;
     }
     /* If this node's own roster lists its key, a relay's refusal proves that a member with a newer
      * log has seen the key replaced. */
     const struct replica_peer *self = roster_find(members_roster(first), host->options.node);
-    bool is_replaced = self && host->keys.own &&
-                       skein_public_key_equal(&self->key, &host->keys.own->key) &&
+    bool is_replaced = self && host->keys->own &&
+                       skein_public_key_equal(&self->key, &host->keys->own->key) &&
                        refusals_prove(host, LINK_WRONG_KEY, host->started_ns);
     if (refused_count > other_count / 2 || is_replaced)
         host_fail(host, -SKEIN_EIDENTITY,
                   "%.200s: the members list %s key for node %u. Start it with the key that skein "
                   "cluster members shows (--key), or give that one as --previous-key. If it is "
                   "lost, first run skein cluster add %u=NEWKEY@ADDR:PORT --wait",
-                  host->data_dir, host->keys.own ? "another" : "a", host->options.node,
+                  host->data_dir, host->keys->own ? "another" : "a", host->options.node,
                   host->options.node);
 }
 
@@ -347,14 +356,14 @@ keys_tick(struct host *host, uint64_t now_ns)
 {
     const struct replica *first = host->groups[0];
     check_refusals(host, now_ns);
-    if (!host->keys.own) {
+    if (!host->keys->own) {
         check_keyless(host);
         return;
     }
-    if (host->keys.catching_up != is_catching_up(host))
+    if (host->keys->catching_up != is_catching_up(host))
         members_sync_peers(host);
     if (first->change.status.state == REPLICA_CHANGE_RUNNING)
-        host->keys.next_look_ns = now_ns + AFTER_CHANGE_NS;
+        host->keys->next_look_ns = now_ns + AFTER_CHANGE_NS;
     join_wait_tick(host, now_ns);
     if (first->edition.log >= REPLICA_EDITION_KEYS && replica_leads(first))
         begin_due_change(host);

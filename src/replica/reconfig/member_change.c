@@ -486,7 +486,7 @@ record_rotations(struct replica *replica)
 {
     struct member_change *change = &replica->change;
     struct host *host = replica->host;
-    if (replica->group != 0 || host->options.is_partition || !host->keys.own ||
+    if (replica->group != 0 || host->options.is_partition || !host->keys->own ||
         change->status.state != REPLICA_CHANGE_RUNNING || raft_config_joint(&replica->config))
         return STAGE_WAITING;
     const struct roster *listed = members_roster(replica);

@@ -111,10 +111,13 @@ take_peer(struct host *host, const struct replica_peer *wanted)
 static void
 drop_left_behind(struct host *host)
 {
-    uint32_t node = roster_at(&host->former.left_behind, host->former.left_behind.count - 1)->node;
-    struct peer *peer = host_peer(host, node);
-    roster_drop(&host->former.left_behind, node);
-    if (peer && !roster_find(&host->known, node))
+    struct peer *peer = &host->peers[host->peer_count - 1];
+    skein_assert(host->former.left_behind_count > 0);
+    while (!peer->is_left_behind)
+        peer--;
+    peer->is_left_behind = false;
+    host->former.left_behind_count--;
+    if (!host_knows(host, peer->node))
         forget_peer(host, peer);
 }
 
@@ -122,7 +125,6 @@ static void
 sync_peers(struct host *host)
 {
     struct roster all = {0};
-    uint32_t nodes[REPLICA_NODES_MAX];
     for (uint32_t i = 0; i < host->group_count; i++) {
         const struct replica *replica = host->groups[i];
         roster_put_missing(&all, members_roster(replica));
@@ -131,23 +133,23 @@ sync_peers(struct host *host)
     }
     roster_put_missing(&all, &host->hint.nodes);
     keys_complete(host, &all);
-    host->known = all;
-    while (all.count + host->former.left_behind.count > REPLICA_NODES_MAX)
+    host->known_count = all.count;
+    for (uint32_t i = 0; i < all.count; i++)
+        host->known[i] = roster_at(&all, i)->node;
+    while (all.count + host->former.left_behind_count > REPLICA_NODES_MAX)
         drop_left_behind(host);
-    for (uint32_t i = 0; i < all.count; i++) {
-        nodes[i] = roster_at(&all, i)->node;
-        if (nodes[i] != host->options.node)
+    for (uint32_t i = 0; i < all.count; i++)
+        if (host->known[i] != host->options.node)
             take_peer(host, roster_at(&all, i));
-    }
-    bootstrap_set_nodes(&host->bootstrap, nodes, all.count);
+    bootstrap_set_nodes(&host->bootstrap, host->known, all.count);
     for (uint32_t i = 0; i < host->peer_count; i++) {
         struct peer *peer = peer_at(host, i);
         if (peer->is_removed || roster_find(&all, peer->node) || peer->leaving_ns ||
-            roster_find(&host->former.left_behind, peer->node))
+            peer->is_left_behind)
             continue;
         /* At startup, drop the peer at once. Otherwise a removed member that the options still list
          * could connect at every restart. */
-        if (host->keys.own && !host->started_ns)
+        if (host->keys->own && !host->started_ns)
             forget_peer(host, peer);
         else
             peer->leaving_ns = skein_deadline_in(timeouts_ns(host, LINGER_TIMEOUTS));
@@ -162,10 +164,10 @@ members_sync_peers(struct host *host)
 }
 
 static bool
-lists_all(const struct roster *roster, const struct roster *nodes)
+knows_all(const struct host *host, const struct roster *nodes)
 {
     for (uint32_t i = 0; i < nodes->count; i++)
-        if (!roster_find(roster, roster_at(nodes, i)->node))
+        if (!host_knows(host, roster_at(nodes, i)->node))
             return false;
     return true;
 }
@@ -175,8 +177,8 @@ members_sync_group(struct replica *replica)
 {
     struct host *host = replica->host;
     bool is_changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
-    if (replica->group == 0 || !lists_all(&host->known, members_roster(replica)) ||
-        (is_changing && !lists_all(&host->known, &replica->change.target)))
+    if (replica->group == 0 || !knows_all(host, members_roster(replica)) ||
+        (is_changing && !knows_all(host, &replica->change.target)))
         members_sync_peers(host);
 }
 
@@ -187,8 +189,8 @@ sync_other_groups(struct host *host)
 {
     const struct replica *first = host->groups[0];
     bool is_changing = first->change.status.state == REPLICA_CHANGE_RUNNING;
-    for (uint32_t i = 0; host->group_count > 1 && i < host->known.count; i++) {
-        uint32_t node = roster_at(&host->known, i)->node;
+    for (uint32_t i = 0; host->group_count > 1 && i < host->known_count; i++) {
+        uint32_t node = host->known[i];
         if (roster_find(members_roster(first), node) || roster_find(&host->hint.nodes, node) ||
             (is_changing && roster_find(&first->change.target, node)))
             continue;
@@ -210,7 +212,7 @@ members_add_contacts(struct host *host, const struct roster *nodes)
         if (peer->node != host->options.node &&
             !(known && skein_public_key_equal(&known->key, &peer->key)))
             has_changed |=
-                roster_put(&host->configured, peer) && roster_put(&host->keys.given, peer);
+                roster_put(&host->configured, peer) && roster_put(&host->keys->given, peer);
     }
     if (has_changed)
         sync_peers(host);
@@ -301,6 +303,12 @@ members_lonely(const struct replica *replica, uint64_t now_ns)
            now_ns - leader_heard_ns(replica) >= timeouts_ns(replica->host, LONELY_TIMEOUTS) / 2;
 }
 
+static uint64_t
+refused_ns(const struct host *host, const struct peer *peer)
+{
+    return peer_table_profile(host->nodes, peer->node)->refused_ns;
+}
+
 /* Whether @peer has done nothing but refuse this node since @since_ns. A new member is also refused
  * by peers that have not yet applied its admission, so for a new member only peers that once
  * accepted it count. */
@@ -309,7 +317,7 @@ has_dropped(const struct host *host, const struct peer *peer, uint64_t since_ns)
 {
     const struct replica *first = host->groups[0];
     bool is_new = host->let_in_here || (first->phase == REPLICA_JOINING && first->leader_heard_ns);
-    return peer->refused_ns > since_ns && peer->path.heard_ns <= since_ns &&
+    return refused_ns(host, peer) > since_ns && peer->path.heard_ns <= since_ns &&
            (peer->path.heard_ns || !is_new);
 }
 
@@ -322,8 +330,8 @@ is_unlisted(const struct host *host)
     const struct replica *first = host->groups[0];
     bool was_let_in = first->phase == REPLICA_RUNNING || first->removal.removed;
     return !host->options.is_partition && was_let_in &&
-           host->keys.newer_index > raft_figures(first->raft).commit &&
-           !roster_find(&host->keys.newer, host->options.node);
+           host->keys->newer_index > raft_figures(first->raft).commit &&
+           !roster_find(&host->keys->newer, host->options.node);
 }
 
 /* Returns whether this node is a learner that every voter refuses. Counting a majority of all peers
@@ -401,7 +409,7 @@ is_forgotten(const struct replica *replica, uint64_t now_ns)
         const struct peer *peer = peer_at(replica->host, i);
         /* A joining node's configuration may be far out of date, so such a node counts the peers
          * that have responded instead. */
-        if (peer->is_removed || (joins ? !peer->path.heard_ns && !peer->refused_ns
+        if (peer->is_removed || (joins ? !peer->path.heard_ns && !refused_ns(replica->host, peer)
                                        : members_find(replica, peer->node) < 0))
             continue;
         others++;
@@ -498,9 +506,8 @@ void
 members_on_refused(void *owner, uint32_t node)
 {
     struct host *host = owner;
-    struct peer *peer = host_peer(host, node);
-    if (peer)
-        peer->refused_ns = skein_now_ns();
+    if (host_peer(host, node) && host->nodes)
+        peer_table_edit_profile(host->nodes, node)->refused_ns = skein_now_ns();
 }
 
 void

@@ -22,12 +22,6 @@ replica_roster(const struct replica *replica)
     return members_roster(replica);
 }
 
-const struct roster *
-replica_known_nodes(const struct replica *replica)
-{
-    return &replica->host->known;
-}
-
 static bool
 is_changing(const struct replica *replica)
 {

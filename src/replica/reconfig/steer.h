@@ -18,9 +18,6 @@ struct replica;
 const struct raft_config *replica_config(const struct replica *replica);
 /* replica_roster - the members with their addresses. */
 const struct roster *replica_roster(const struct replica *replica);
-/* replica_known_nodes - all nodes that this process talks to: the members, and those being
- * added. */
-const struct roster *replica_known_nodes(const struct replica *replica);
 
 struct replica_assignment {
     uint8_t roles; /* Bits of enum raft_member; 0 if no replica of the node is a member. */

@@ -23,11 +23,13 @@
 #include "skein/timer.h"
 
 /* Attempt ids are consecutive, so a ring of lists needs no hash, and takes less than half the
- * instructions of base/hash/table.h. */
+ * instructions of base/hash/table.h. Each host counts its own attempts, so its random session
+ * offsets them from those of the other hosts. */
 static struct skein_list *
 bucket(struct host *host, uint64_t attempt)
 {
-    return &host->forwarding.buckets[attempt % REPLICA_FORWARD_BUCKETS];
+    uint64_t index = (attempt + host->forwarding.session) % REPLICA_FORWARD_BUCKETS;
+    return &host->driver->attempts.buckets[index];
 }
 
 static void
@@ -250,7 +252,7 @@ find(struct host *host, uint64_t id, uint32_t from)
 {
     list_for_each (link, bucket(host, id)) {
         const struct request_attempt *attempt = LIST_ENTRY(link, struct request_attempt, link);
-        if (attempt->id == id)
+        if (attempt->id == id && attempt->request->replica->host == host)
             return attempt->target == from ? attempt : NULL;
     }
     return NULL;

@@ -51,7 +51,7 @@ struct request_sequence {
 
 /* A message in which a request was forwarded, and to which a reply may come. */
 struct request_attempt {
-    struct skein_list link; /* in host_forwarding.buckets */
+    struct skein_list link; /* in forward_attempts.buckets */
     struct request *request;
     uint64_t id, token;
     uint32_t target;

@@ -3,6 +3,7 @@
 #define REPLICA_STATE_DRIVER_H
 
 #include "base/list.h"
+#include "replica/state/members.h"
 #include "replica/state/outcomes.h"
 #include "replica/state/requests.h"
 #include "replica/texts.h"
@@ -37,6 +38,8 @@ struct driver {
     struct wave wave;
     struct peer_table *peer_table; /* the node's table of peers; may be NULL */
     uint64_t timing_warning_ns;    /* the earliest time for the next warning (peer/status_msg.c) */
+    struct host_keys keys;         /* empty in a shared driver, because partitions have no keys */
+    struct forward_attempts attempts;
     struct outcomes outcomes;
     struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
     struct texts texts; /* the text cache for forwarded commands, in both directions */

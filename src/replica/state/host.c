@@ -17,9 +17,19 @@ host_group(struct host *host, uint32_t group)
     return group < host->group_count ? host->groups[group] : NULL;
 }
 
+bool
+host_knows(const struct host *host, uint32_t node)
+{
+    for (uint32_t i = 0; i < host->known_count; i++)
+        if (host->known[i] == node)
+            return true;
+    return false;
+}
+
 void
 host_peer_deinit(struct peer *peer)
 {
+    mem_free(peer->met);
     wire_writer_deinit(&peer->appends);
     wire_writer_deinit(&peer->signs);
     wire_writer_deinit(&peer->forwards);

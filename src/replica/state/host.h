@@ -50,16 +50,16 @@ struct reach_met {
     uint32_t count;
 };
 
-/* What this host knows about another node, apart from the bootstrap state. */
+/* What this host's Raft groups know about their replicas on another node. What is known about that
+ * node itself is in the table of nodes (peer/table.h). */
 struct peer {
     uint32_t node;
-    bool is_removed;         /* the node is no longer a peer, and the slot may be reused */
-    uint64_t leaving_ns;     /* when a node that left the roster is dropped; 0 if it stays */
-    uint64_t own_claim_ns;   /* when it last claimed to be of this node's cluster; 0 if never */
-    uint64_t refused_ns;     /* when it last refused this node as unknown; 0 if never */
-    uint64_t key_refused_ns; /* when it last refused this node's key; 0 if never */
-    uint64_t busy_until_ns;  /* the end of the long work that it announced (replica/send/busy.h) */
-    bool pauses;             /* that long work can be interrupted (replica/send/send.h) */
+    bool is_removed;        /* the node is no longer a peer, and the slot may be reused */
+    bool is_left_behind;    /* it is of the cluster from which this one was recovered */
+    uint64_t leaving_ns;    /* when a node that left the roster is dropped; 0 if it stays */
+    uint64_t own_claim_ns;  /* when it last claimed to be of this node's cluster; 0 if never */
+    uint64_t busy_until_ns; /* the end of the long work that it announced (replica/send/busy.h) */
+    bool pauses;            /* that long work can be interrupted (replica/send/send.h) */
     bool has_dropped_messages; /* a message to it may be lost, and the next round must react */
     bool has_hung_up;          /* the link reported it down, and no message has arrived since */
     bool has_missed_beats;     /* not heard for an election timeout, so its groups were woken */
@@ -80,13 +80,10 @@ struct peer {
     struct replica_edition edition;
     bool is_refused; /* its release is too old (upgrade/upgrade.h) */
     uint8_t rank;
-    struct skein_addr client_addr;
-    char client_host[REPLICA_HOST_BYTES];
-    struct envelope_reach reach; /* as it last reported: state/reach.h */
-    struct reach_met met;        /* the members that it has ever reported hearing */
-    uint8_t shortage;            /* as it last reported: replica_report_shortage */
-    uint64_t room_bytes;         /* as it last reported: replica_report_room */
-    uint64_t write_rate;         /* as it last reported: propose/propose.h */
+    struct reach_met *met; /* NULL until it has reported, and always in a partition */
+    uint8_t shortage;      /* as it last reported: replica_report_shortage */
+    uint64_t room_bytes;   /* as it last reported: replica_report_room */
+    uint64_t write_rate;   /* as it last reported: propose/propose.h */
     /* Its load as a leader (balance.h), and when its last status came. */
     uint64_t load, status_msg_ns;
     uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */
@@ -102,7 +99,6 @@ struct peer {
     uint64_t appends_due_ns;                   /* when the deferred appends must be sent */
     struct session sessions[REPLICA_SESSIONS]; /* for the requests that it forwards to this node */
 
-    struct peer_loading loading;
     uint32_t sync_us; /* as it last reported: peer/sickness.h */
     bool declines, complains;
     struct peer_silence silence;
@@ -116,12 +112,19 @@ struct replica_ahead {
     size_t count, capacity;
 };
 
+/* The counters of struct replica_status that concern all Raft groups of a host. */
+struct host_counters {
+    uint64_t forged_dropped, undecodable_dropped, inbox_dropped, chunks_dropped;
+    uint64_t snapshot_bytes_sent;
+};
+
 struct host {
     uint64_t magic;
     struct replica_options options;
     char *data_dir;
     char *wal_dir;
     struct replica_link *link;
+    struct peer_table *nodes; /* the table of its link; NULL in a partition */
     struct replica_link_handler handler;
     bool link_started;
     struct skein_scope scope; /* every fiber of the host and its groups */
@@ -150,10 +153,11 @@ struct host {
     struct peer peers[REPLICA_NODES_MAX];
     uint32_t peer_count;      /* the number of slots, including those of peers that are gone */
     struct roster configured; /* the peers that this node was started with */
-    struct roster known;      /* the nodes that this process talks to, and their addresses */
+    /* The nodes that this host talks to, ascending. This node is among them while it is listed. */
+    uint32_t known[REPLICA_NODES_MAX], known_count;
     struct host_former former;
     struct host_hint hint;
-    struct host_keys keys;
+    struct host_keys *keys;                /* the driver's, because they concern the whole node */
     struct replica_view_watch *view_watch; /* driver/view.h; may be NULL */
     struct host_status_msg status_msg;
     struct host_balance balance;
@@ -191,7 +195,7 @@ struct host {
     bool (*may_remove)(void *arg, uint32_t node);
     void *removal_arg;
 
-    struct replica_status counters; /* only its message counters are used */
+    struct host_counters counters;
 
     /* The callback that control_watch_records has set. */
     void (*on_records)(void *arg);
@@ -217,6 +221,9 @@ host_peer(struct host *host, uint32_t node)
             return peer;
     return NULL;
 }
+
+/* host_knows - whether @node is one of the nodes that @host talks to. */
+bool host_knows(const struct host *host, uint32_t node);
 
 /* host_note_dropped - record that a message to @peer may be lost. The next round reacts to that. */
 static inline void

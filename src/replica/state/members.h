@@ -6,7 +6,7 @@
 #include "replica/membership/roster.h"
 #include "replica/wire/envelope.h"
 
-/* The parts of a host and of a Raft group that concern changes of members. */
+/* The parts of a node, a host and a Raft group that concern changes of members. */
 
 /* ---- reconfig/keys.h ---- */
 

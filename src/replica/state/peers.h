@@ -50,8 +50,6 @@ struct pause {
 
 /* What this node reports of itself. */
 struct host_status_msg {
-    struct skein_addr client_addr;        /* where clients connect; port 0 if it is not set */
-    char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     uint8_t shortage;
     uint32_t reach_digest; /* reach_digest as of the last status message */
     uint32_t doubted_mask; /* the peers, by slot, of the link's on_doubt since the last tick */
@@ -78,12 +76,6 @@ struct host_balance {
 /* A loading peer's answer is valid for this long. Peers dial each second, but one attempt may take
  * five seconds. */
 #define LOADING_VALID_NS UINT64_C(8000000000)
-
-struct peer_loading {
-    struct link_loading figures;
-    uint64_t answered_ns, advanced_ns;
-    uint32_t restart_count;
-};
 
 struct replica_replay {
     struct progress_task task;
@@ -118,7 +110,7 @@ struct host_silence {
 /* ---- peer/former.c ---- */
 
 struct host_former {
-    struct roster left_behind;
+    uint32_t left_behind_count; /* the peers with is_left_behind */
     uint64_t next_warning_ns;
     bool had_leader; /* a Raft group of this process has known a leader */
 };

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "peer/conn/link_relay.h"
 #include "replica/membership/indexes.h"
 #include "peer/liveness/peer_table.h"
@@ -68,10 +69,10 @@ reach_hears(struct host *host, uint32_t node)
            host->link->ops->connected(host->link, node);
 }
 
-struct envelope_reach
+struct peer_links
 reach_describe(struct host *host)
 {
-    struct envelope_reach reach = {.is_told = !host->options.is_partition};
+    struct peer_links reach = {.is_told = !host->options.is_partition};
     const struct replica_peer *self = roster_find(&host->configured, host->options.node);
     if (!reach.is_told)
         return reach;
@@ -99,11 +100,17 @@ reach_digest(struct host *host)
     return digest;
 }
 
-static bool
-reports_hearing(const struct peer *peer, uint32_t node)
+static const struct peer_links *
+links_of(const struct host *host, uint32_t node)
 {
-    for (uint32_t i = 0; i < peer->reach.heard_count; i++)
-        if (peer->reach.heard[i] == node)
+    return &peer_table_profile(host->nodes, node)->links;
+}
+
+static bool
+reports_hearing(const struct peer_links *links, uint32_t node)
+{
+    for (uint32_t i = 0; i < links->heard_count; i++)
+        if (links->heard[i] == node)
             return true;
     return false;
 }
@@ -112,10 +119,10 @@ static bool
 misses(struct host *host, uint32_t listener, uint32_t node)
 {
     const struct peer *peer = host_peer(host, listener);
-    if (listener == host->options.node || !peer || !peer->reach.is_told ||
+    if (listener == host->options.node || !peer || !links_of(host, listener)->is_told ||
         !reach_has_fresh_status(host, peer, skein_now_ns()))
         return false;
-    return !reports_hearing(peer, node);
+    return !reports_hearing(links_of(host, listener), node);
 }
 
 /* This node's own links never count as cut here, because its own observations of them are newer
@@ -131,10 +138,10 @@ reach_is_cut(struct host *host, uint32_t a, uint32_t b)
 bool
 reach_own_place(struct host *host, uint32_t node, struct replica_peer *out_peer)
 {
-    const struct peer *peer = host_peer(host, node);
-    if (peer && node != host->options.node && peer->reach.is_told) {
-        *out_peer = (struct replica_peer){.node = node, .addr = peer->reach.addr};
-        memcpy(out_peer->host, peer->reach.host, sizeof out_peer->host);
+    const struct peer_links *links = links_of(host, node);
+    if (host_peer(host, node) && links->is_told) {
+        *out_peer = (struct replica_peer){.node = node, .addr = links->addr};
+        memcpy(out_peer->host, links->host, sizeof out_peer->host);
         return out_peer->addr.port != 0 || link_relays(host->link);
     }
     /* The node has not reported its address yet, so use this node's options. When
@@ -178,16 +185,19 @@ reach_note_met(struct host *host, struct peer *peer)
     int at = host->options.is_partition ? -1 : members_find(host->groups[0], peer->node);
     if (at < 0 || reach_has_other_disk(host, config->ids[at]))
         return;
-    const struct reach_met before = peer->met;
+    if (!peer->met)
+        peer->met = mem_zalloc(sizeof *peer->met);
+    const struct peer_links *links = links_of(host, peer->node);
+    const struct reach_met before = *peer->met;
     bool is_same_disk = has_id(before.ids, before.count, config->ids[at]);
-    peer->met.count = 0;
+    peer->met->count = 0;
     for (uint32_t i = 0; i < config->count; i++) {
         uint64_t id = id_at(config, i);
         uint32_t node = replica_raft_node(id);
-        bool is_heard = !peer->reach.is_told || reports_hearing(peer, node);
+        bool is_heard = !links->is_told || reports_hearing(links, node);
         if (is_heard || node == peer->node || node == host->options.node ||
             (is_same_disk && has_id(before.ids, before.count, id)))
-            peer->met.ids[peer->met.count++] = id;
+            peer->met->ids[peer->met->count++] = id;
     }
 }
 
@@ -195,8 +205,8 @@ bool
 reach_has_met(struct host *host, uint64_t id, uint64_t other_id)
 {
     const struct peer *peer = host_peer(host, replica_raft_node(id));
-    if (peer && has_id(peer->met.ids, peer->met.count, id))
-        return has_id(peer->met.ids, peer->met.count, other_id);
+    if (peer && peer->met && has_id(peer->met->ids, peer->met->count, id))
+        return has_id(peer->met->ids, peer->met->count, other_id);
     /* A founder that is still a member was in every configuration, so every member knows it. */
     return has_id(host->identity.map.ids, host->identity.map.count, other_id);
 }

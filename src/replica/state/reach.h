@@ -26,7 +26,7 @@ bool reach_has_fresh_status(const struct host *host, const struct peer *peer, ui
 bool reach_hears(struct host *host, uint32_t node);
 /* reach_describe - this node's links and address, for its status message. A partition's host
  * reports nothing. */
-struct envelope_reach reach_describe(struct host *host);
+struct peer_links reach_describe(struct host *host);
 /* reach_digest - a summary of the links that changes whenever a peer is added or connects. Outside
  * a partition, it also changes when a peer is heard again or falls silent. */
 uint32_t reach_digest(struct host *host);

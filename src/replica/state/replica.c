@@ -217,11 +217,12 @@ replica_peer_loading(const struct replica *replica, uint32_t node,
                      struct progress_figures *out_task)
 {
     const struct peer *peer = host_peer(replica->host, node);
-    if (!peer || peer->path.heard_ns >= peer->loading.answered_ns ||
-        skein_now_ns() >= peer->loading.answered_ns + LOADING_VALID_NS ||
-        skein_now_ns() >= peer->loading.advanced_ns + PROGRESS_PATIENCE_NS)
+    const struct peer_loading *loading = &peer_table_profile(replica->host->nodes, node)->loading;
+    if (!peer || peer->path.heard_ns >= loading->answered_ns ||
+        skein_now_ns() >= loading->answered_ns + LOADING_VALID_NS ||
+        skein_now_ns() >= loading->advanced_ns + PROGRESS_PATIENCE_NS)
         return false;
-    const struct link_loading *figures = &peer->loading.figures;
+    const struct link_loading *figures = &loading->figures;
     if (out_task)
         *out_task = (struct progress_figures){.kind = PROGRESS_LOAD,
                                               .phase = "starting",

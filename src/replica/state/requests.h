@@ -25,10 +25,13 @@ struct host_requests {
 
 #define REPLICA_FORWARD_BUCKETS 1024u
 
-/* The requests of all Raft groups that were forwarded to a leader and wait for its reply. */
-struct host_forwarding {
+/* The requests of all hosts of a driver that were forwarded to a leader and wait for its reply. */
+struct forward_attempts {
     struct skein_list buckets[REPLICA_FORWARD_BUCKETS]; /* a hash table, keyed by attempt id */
-    struct skein_list long_replies;                     /* forward_long.c */
+};
+
+struct host_forwarding {
+    struct skein_list long_replies; /* forward_long.c */
     uint64_t next_attempt;
     uint64_t session;           /* this process's forwarding session */
     struct order_origin origin; /* used unless replica_options supplies an origin */

@@ -76,7 +76,7 @@ wanted(const struct replica *replica)
         replica->edition.log >= REPLICA_EDITION_CONTROL)
         return edition;
     edition.log = smaller(edition.log, REPLICA_EDITION_CONTROL - 1);
-    if (!replica->host->keys.own && replica->edition.log < REPLICA_EDITION_KEYS &&
+    if (!replica->host->keys->own && replica->edition.log < REPLICA_EDITION_KEYS &&
         roster_is_plain(members_roster(replica)) &&
         !(changing && !roster_is_plain(&replica->change.target)))
         edition.log = smaller(edition.log, REPLICA_EDITION_KEYS - 1);
@@ -107,7 +107,7 @@ static struct replica_edition
 read_by(const struct replica *replica, const struct replica_peer *member)
 {
     const struct peer *peer = host_peer(replica->host, member->node);
-    const struct replica_keys *keys = replica->host->keys.own;
+    const struct replica_keys *keys = replica->host->keys->own;
     if (peer && peer->edition.log)
         return peer->edition;
     /* A restored or imported cluster must reach this release's rules without the peers that have
@@ -186,11 +186,12 @@ lacks_needed_relay(const struct replica *replica, uint32_t node)
 {
     const struct host *host = replica->host;
     const struct roster *roster = members_roster(replica);
-    const struct replica_peer *newcomer = roster_find(&host->known, node);
-    if (!link_relays(host->link) || !newcomer ||
+    struct replica_peer newcomer;
+    if (!link_relays(host->link) ||
+        !peer_table_listing(host->nodes, PEER_MEMBERS, node, &newcomer) ||
         !replica_find_relay_user(roster->peers, roster->count))
         return false;
-    const struct link_path path = link_path_to(host->link, &newcomer->key);
+    const struct link_path path = link_path_to(host->link, &newcomer.key);
     return path.kind != LINK_PATH_NONE && !path.peer_has_relays;
 }
 

@@ -246,9 +246,12 @@ replica_at(struct replica_edition edition, struct replica_edition heard)
 {
     static const struct replica_machine_ops ops = {.edition = 3};
     static struct host host;
+    static struct host_keys keys;
     static struct replica replica;
     memset(&host, 0, sizeof host);
     memset(&replica, 0, sizeof replica);
+    keys = (struct host_keys){0};
+    host.keys = &keys;
     host.options.node = 1;
     host.options.machine_ops = &ops;
     host.peers[0].node = 2;
@@ -310,14 +313,14 @@ SCENARIO(a_member_that_needs_its_key_knows_keys)
 {
     struct replica_keys keys = {0};
     struct replica *replica = replica_at(EDITION(1, 1), EDITION(0, 0));
-    replica->host->keys.own = &keys;
+    replica->host->keys->own = &keys;
     replica->roster.peers[1].key.bytes[0] = 1;
     EXPECT(edition_bars_names(replica));
     replica->change.status.state = REPLICA_CHANGE_RUNNING;
     EXPECT(!edition_bars_names(replica));
     keys.migrating = true;
     EXPECT(edition_bars_names(replica));
-    replica->host->keys.own = NULL;
+    replica->host->keys->own = NULL;
 }
 
 SCENARIO(an_edition_comes_unless_a_member_is_older)

@@ -344,7 +344,7 @@ envelope_get_roster_at(struct bytes frame, uint8_t out_cluster[16], uint64_t *ou
 }
 
 static void
-put_reach(struct wire_writer *out, const struct envelope_reach *reach)
+put_reach(struct wire_writer *out, const struct peer_links *reach)
 {
     wire_put_u8(out, reach->is_told);
     if (!reach->is_told)
@@ -359,7 +359,7 @@ put_reach(struct wire_writer *out, const struct envelope_reach *reach)
 }
 
 static bool
-get_reach(struct wire_reader *in, struct envelope_reach *out_reach)
+get_reach(struct wire_reader *in, struct peer_links *out_reach)
 {
     out_reach->is_told = wire_get_u8(in) != 0;
     if (!out_reach->is_told)

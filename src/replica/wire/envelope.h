@@ -8,6 +8,7 @@
 #include "base/wire.h"
 #include "core/backend.h"
 #include "disk/checkpoint/checkpoint.h"
+#include "peer/profile.h"
 #include "raft/raft.h"
 #include "replica/edition.h"
 #include "replica/membership/roster.h"
@@ -203,16 +204,6 @@ void envelope_put_recovered(struct wire_writer *out, const uint8_t former[16],
 int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
                            uint8_t out_cluster[16]) SKEIN_MUST_CHECK;
 
-/* A part of a status message (replica/state/reach.h): u8 0, or
- * u8 1 | u8 count x u16 node | 16 bytes address | u16 port | u8 bytes | host name */
-struct envelope_reach {
-    bool is_told;
-    uint8_t heard_count;
-    uint16_t heard[REPLICA_NODES_MAX];
-    struct skein_addr addr; /* with host, the sender's own entry in its list of peers */
-    char host[REPLICA_HOST_BYTES];
-};
-
 /* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release that
  * is refused, only the rank, the client address, the load and the edition are decoded. */
 struct envelope_status_msg {
@@ -232,7 +223,8 @@ struct envelope_status_msg {
     uint8_t shortage;    /* the resources that the sender is short of, one bit each */
     char client_host[REPLICA_HOST_BYTES]; /* overrides the address in `client`, unless empty */
     struct link_claim claim;
-    struct envelope_reach reach;
+    /* u8 0, or u8 1 | u8 count x u16 node | 16 bytes address | u16 port | u8 bytes | host name */
+    struct peer_links reach;
     uint64_t room_bytes; /* replica_report_room; 0: no limit */
     /* replica/peer/sickness.h */
     uint32_t sync_us;

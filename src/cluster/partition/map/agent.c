@@ -24,6 +24,7 @@
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "peer/rotation.h"
 #include "replica/edition.h"
 #include "replica/inspect.h"
 #include "replica/membership/relays.h"
@@ -105,7 +106,7 @@ keep_main(void *arg)
          * did not see. */
         spread(host, bytes_borrow(out.data, out.count));
         keep(host, bytes_borrow(out.data, out.count));
-        succession_keep(host);
+        peer_table_keep_history(shard->mesh.table, host->data_dir);
         wire_writer_deinit(&out);
     }
 }

@@ -437,7 +437,7 @@ check_key(struct partition_shard *shard, struct edit *edit)
     struct presence presence;
     if (!node || (node->flags & other_kinds) || !edit->has_keys ||
         !replica_key_is_set(&peer->key) || skein_public_key_equal(&node->peer.key, &peer->key) ||
-        skein_public_key_equal(mesh_key(shard, &node->peer), &peer->key))
+        peer_table_has_key(shard->mesh.table, PEER_CLUSTER, peer->node, &peer->key))
         return 0;
     if (local_presence_ask(shard, peer->node, false, &presence) == -SKEIN_ENOLEADER)
         return 0;

@@ -175,9 +175,9 @@ node_with(struct partition_shard *shard, const struct node_list *nodes,
           const struct skein_public_key *key)
 {
     for (uint32_t i = 0; i < nodes->count; i++) {
-        const struct replica_peer *peer = mesh_listed(shard, node_list_at(nodes, i));
-        if (peer && skein_public_key_equal(&peer->key, key))
-            return peer->node;
+        uint32_t node = node_list_at(nodes, i);
+        if (peer_table_has_key(shard->mesh.table, PEER_CLUSTER, node, key))
+            return node;
     }
     return 0;
 }
@@ -215,9 +215,9 @@ local_relayed_put(struct partition_host *host, struct wire_writer *reply)
         return;
     node_list_add_cluster(&nodes, host->options.root, shard->map, 0);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        const struct replica_peer *peer = mesh_listed(shard, node_list_at(&nodes, i));
-        if (peer)
-            put_relayed(shard, &nodes, peer, reply);
+        struct replica_peer peer;
+        if (peer_table_listing(shard->mesh.table, PEER_CLUSTER, node_list_at(&nodes, i), &peer))
+            put_relayed(shard, &nodes, &peer, reply);
     }
 }
 

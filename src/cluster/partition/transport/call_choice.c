@@ -129,7 +129,7 @@ list_root(const struct partition_shard *shard, struct choices *choices)
             add_choice(choices, members->peers[i].node);
     if (is_last)
         add_choice(choices, shard->node);
-    for (uint32_t i = 0; !options->root && mesh_uses_seeds(shard) && i < options->seeds.count; i++)
+    for (uint32_t i = 0; mesh_uses_seeds(shard) && i < options->seeds.count; i++)
         if (!map || !partition_map_node(map, options->seeds.list[i].node))
             add_choice(choices, options->seeds.list[i].node);
 }

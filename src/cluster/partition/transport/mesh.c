@@ -64,6 +64,7 @@ mesh_init(struct partition_shard *shard)
         shard->peers->mesh_way_to = way_to;
         shard->peers->mesh_send = send_typed;
     }
+    mesh->table = link_peer_table(host->options.link);
     skein_scope_init(&mesh->fibers);
     mesh_guard_init(mesh);
     skein_waitq_init(&mesh->answered);
@@ -432,7 +433,7 @@ deliver(struct partition_shard *shard, uint32_t node, struct bytes message)
     message.count -= MESH_HEAD_BYTES;
     mesh_on_heard(shard, head.from);
     if (head.type == MESH_PLACE) {
-        mesh_on_place(shard, head.from, node == 0, message);
+        mesh_on_place(shard, head.from, message);
     } else if (partition_shard_of(shard->host, head.lane) != shard->index) {
         (void)mesh_send(shard, shard->node, &head, message, (struct bytes){0}, false);
     } else if (head.type == MESH_CALL || head.type == MESH_PACKED_CALL) {

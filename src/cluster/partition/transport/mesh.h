@@ -7,6 +7,7 @@
 #include "net/guard.h"
 #include "peer/message.h"
 #include "peer/liveness/peer_path.h"
+#include "peer/table.h"
 #include "replica/texts.h"
 #include "skein/fiber.h"
 
@@ -82,23 +83,16 @@ struct mesh_peer {
      * wait behind long messages. */
     struct mesh_queue queues[2];
     struct path_evidence path;
-    bool was_mute;    /* the last result of mesh_is_mute */
-    bool is_previous; /* its last handshake was that of the last release */
-    bool takes_texts; /* it has sent MESH_TAKES_TEXTS on this connection */
-    /*
-     * The address from which the peer last connected, and the address at which it says that it
-     * listens.
-     */
-    struct skein_addr source, announced;
-    /* The peer's new key after a key rotation, endorsed by the old key that the map still lists. It
-     * is valid only while the map's epoch equals successor_epoch. */
-    struct skein_public_key successor;
-    uint32_t successor_epoch;
+    bool was_mute;            /* the last result of mesh_is_mute */
+    bool is_previous;         /* its last handshake was that of the last release */
+    bool takes_texts;         /* it has sent MESH_TAKES_TEXTS on this connection */
+    struct skein_addr source; /* the address from which the peer last connected */
     /* The calls that wait there in a long poll (struct attempt). The first watches the peer. */
     struct skein_list long_polls;
 };
 
 struct mesh {
+    struct peer_table *table; /* the node's */
     struct skein_scope fibers;
     bool closed;
     struct skein_list peers[MESH_BUCKETS];
@@ -160,8 +154,8 @@ void mesh_on_answer(struct partition_shard *shard, uint32_t node, bool is_probe)
 
 /* ---- mesh_dial.c ---- */
 /* mesh_on_place - handle a MESH_PLACE message, in which the node @from announces its listening
- * address. @is_hop is true if another shard of this node has passed the message on. */
-void mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message);
+ * address. */
+void mesh_on_place(struct partition_shard *shard, uint32_t from, struct bytes message);
 /*
  * mesh_redial - connect to @node, or to every node if @node is 0, without waiting for the backoff
  * to end. Otherwise a newly admitted node, whose earlier attempts were refused, would keep its
@@ -174,23 +168,12 @@ void mesh_dial(void *arg);
  * the cluster of @map_id. Suspends. */
 bool mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
                      uint64_t map_id);
-/*
- * mesh_listed - return the address and key of @node from the map, the root or the seed nodes, or
- * NULL if the node is unknown or removed. The key is valid only if mesh_is_keyed returns true.
- */
-const struct replica_peer *mesh_listed(struct partition_shard *shard, uint32_t node);
-bool mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer);
-/* mesh_key - the key that @peer has now: the listed one, or a successor that it has endorsed. */
-const struct skein_public_key *mesh_key(struct partition_shard *shard,
-                                        const struct replica_peer *peer);
-/* mesh_uses_seeds - whether the configured seed nodes are used. That is so without a map, and on a
- * data node until the root has answered, because the members in a saved map may all have been
- * replaced. */
+/* mesh_uses_seeds - whether a data node uses its configured seed nodes. It does without a map, and
+ * until the root has answered, because the members in a saved map may all have been replaced. */
 bool mesh_uses_seeds(const struct partition_shard *shard);
 
 /* ---- mesh_accept.c ---- */
 void mesh_on_connection(struct link_guest *guest, int handle, struct bytes frame);
 void mesh_on_stream(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
-bool mesh_knows_key(struct link_guest *guest, const struct skein_public_key *key);
 
 #endif

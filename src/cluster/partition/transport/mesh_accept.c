@@ -8,6 +8,7 @@
 #include "net/stream/borrowed.h"
 #include "obs/log.h"
 #include "peer/node.h"
+#include "peer/rotation.h"
 #include "replica/replica.h"
 #include "skein/file.h"
 #include "skein/group.h"
@@ -47,16 +48,15 @@ objection(const struct inbound *in)
 {
     struct partition_shard *shard = in->shard;
     const struct partition_options *options = &shard->host->options;
-    const struct replica_peer *peer = mesh_listed(shard, in->node);
+    struct peer_table *table = shard->mesh.table;
+    struct replica_peer peer;
     if (shard->map && in->map_id && in->map_id != shard->map->id)
         return "it belongs to another cluster";
-    if (peer && !mesh_is_keyed(shard, peer))
-        return NULL;
-    if (peer)
-        return skein_public_key_equal(&peer->key, &in->key) ||
-                       skein_public_key_equal(mesh_key(shard, peer), &in->key)
-                   ? NULL
-                   : "its key is not the listed one";
+    if (peer_table_listing(table, PEER_CLUSTER, in->node, &peer)) {
+        bool is_admitted = !peer_table_is_keyed(table, &peer) ||
+                           peer_table_has_key(table, PEER_CLUSTER, in->node, &in->key);
+        return is_admitted ? NULL : "its key is not the listed one";
+    }
     if (shard->map && partition_map_node(shard->map, in->node))
         return "it was removed";
     bool admitted = options->hooks->admit && in->keyed == (options->key != NULL) &&
@@ -95,9 +95,8 @@ leads_other_cluster(const struct inbound *in)
 static void
 say_key_history(const struct inbound *in, struct skein_stream *stream, uint64_t deadline_ns)
 {
-    if (in->shard->index != 0)
-        return;
-    const struct key_history history = in->shard->host->key_history;
+    struct key_history history;
+    peer_table_own_history(in->shard->mesh.table, &history);
     size_t count = offsetof(struct key_history, list) + history.count * sizeof history.list[0];
     (void)!skein_stream_write(stream, &history, count, deadline_ns);
 }
@@ -135,7 +134,7 @@ shake_hands(struct inbound *in, struct skein_stream **stream)
     if (is_foreign)
         say_refusal(*stream, MESH_FOREIGN, 0);
     else if (in->shard->map && in->map_id == in->shard->map->id &&
-             !mesh_listed(in->shard, in->node))
+             !peer_table_listing(mesh->table, PEER_CLUSTER, in->node, NULL))
         say_refusal(*stream, MESH_UNLISTED, in->shard->map->epoch);
     return -SKEIN_EIDENTITY;
 }
@@ -147,11 +146,11 @@ read_frames(struct inbound *in, struct skein_stream *stream)
     struct link_frame_parser parser = {.limit_bytes = MESH_MESSAGE_BYTES_MAX, .trusted = in->keyed};
     size_t room_bytes = RECEIVE_BYTES_MIN;
     uint8_t *buffer = mem_alloc(room_bytes);
-    uint32_t judged_epoch = 0, read_count = 0;
+    uint32_t judged_version = peer_table_version(shard->mesh.table) - 1, read_count = 0;
     ssize_t n;
     while ((n = skein_stream_read(stream, buffer, room_bytes, SKEIN_NEVER)) > 0) {
-        if (shard->map && shard->map->epoch != judged_epoch) {
-            judged_epoch = shard->map->epoch;
+        if (judged_version != peer_table_version(shard->mesh.table)) {
+            judged_version = peer_table_version(shard->mesh.table);
             if (objection(in))
                 break;
         }
@@ -289,27 +288,4 @@ void
 mesh_on_stream(struct link_guest *guest, struct skein_stream *stream, struct bytes frame)
 {
     take_hello(guest, -1, stream, frame);
-}
-
-static bool
-is_listed_with(struct partition_shard *shard, const struct replica_peer *peer,
-               const struct skein_public_key *key)
-{
-    const struct replica_peer *listed =
-        skein_public_key_equal(&peer->key, key) ? mesh_listed(shard, peer->node) : NULL;
-    return listed && skein_public_key_equal(&listed->key, key);
-}
-
-bool
-mesh_knows_key(struct link_guest *guest, const struct skein_public_key *key)
-{
-    struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
-    struct partition_shard *shard = host->shards[0];
-    for (uint32_t i = 0; shard->map && i < shard->map->node_count; i++)
-        if (is_listed_with(shard, &shard->map->nodes[i].peer, key))
-            return true;
-    for (uint32_t i = 0; i < host->options.seeds.count; i++)
-        if (is_listed_with(shard, &host->options.seeds.list[i], key))
-            return true;
-    return false;
 }

@@ -8,7 +8,7 @@
  *
  * A hello with from = to asks whether that node runs. The acceptor answers with its first byte only
  * if the map id matches. A hello with `keyed` 2 gets the first byte and the history of the key
- * (succession.h).
+ * (peer/rotation.h).
  *
  * The dialler then announces its address in a MESH_PLACE: 16 bytes address | u16 port. Replies
  * travel on a separate connection, so without this a node that has moved would get no replies until
@@ -28,7 +28,7 @@
 #include "peer/conn/bulk.h"
 #include "peer/conn/link_relay.h"
 #include "peer/liveness/peer_table.h"
-#include "replica/reconfig/steer.h"
+#include "peer/rotation.h"
 #include "skein/call.h"
 #include "skein/dial.h"
 #include "skein/group.h"
@@ -47,54 +47,9 @@ bool
 mesh_uses_seeds(const struct partition_shard *shard)
 {
     const struct partition_host *host = shard->host;
-    return !shard->map || (!host->options.root && shard->index == 0 && host->admission.has_old_map);
-}
-
-static const struct replica_peer *
-seed_of(const struct partition_shard *shard, uint32_t node)
-{
-    const struct replica_peers *seeds = &shard->host->options.seeds;
-    for (uint32_t i = 0; i < seeds->count; i++)
-        if (seeds->list[i].node == node)
-            return &seeds->list[i];
-    return NULL;
-}
-
-const struct replica_peer *
-mesh_listed(struct partition_shard *shard, uint32_t node)
-{
-    const struct replica *root = shard->index == 0 ? shard->host->options.root : NULL;
-    const struct partition_node *listed = shard->map ? partition_map_node(shard->map, node) : NULL;
-    if (listed)
-        return listed->flags & PARTITION_NODE_GONE ? NULL : &listed->peer;
-    if (!shard->map && root && replica_known_nodes(root)->count > 0)
-        return roster_find(replica_known_nodes(root), node);
-    return mesh_uses_seeds(shard) ? seed_of(shard, node) : NULL;
-}
-
-/* While a cluster migrates to keys, two nodes use keys only once the map has recorded the keys of
- * both. */
-bool
-mesh_is_keyed(struct partition_shard *shard, const struct replica_peer *peer)
-{
-    const struct replica_peer *self = mesh_listed(shard, shard->node);
-    return shard->mesh.tls && replica_key_is_set(&peer->key) &&
-           (!self || replica_key_is_set(&self->key));
-}
-
-static uint32_t
-epoch_of(const struct partition_shard *shard)
-{
-    return shard->map ? shard->map->epoch : 0;
-}
-
-const struct skein_public_key *
-mesh_key(struct partition_shard *shard, const struct replica_peer *peer)
-{
-    const struct mesh_peer *known = mesh_peer(shard, peer->node);
-    bool is_succeeded =
-        replica_key_is_set(&known->successor) && known->successor_epoch == epoch_of(shard);
-    return is_succeeded ? &known->successor : &peer->key;
+    if (host->options.root)
+        return false;
+    return !shard->map || (shard->index == 0 && host->admission.has_old_map);
 }
 
 static int
@@ -108,7 +63,7 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     wire_put_u8(&out, MESH_VERSION);
     wire_put_u16(&out, (uint16_t)shard->node);
     wire_put_u16(&out, (uint16_t)queue->target);
-    /* Ask shard 0 for the key history, because only that shard keeps it. */
+    /* Ask shard 0 for the key history, because no other shard has it in release 0.10.0. */
     wire_put_u16(&out, greeting == MESH_KEY_HISTORY ? 0 : (uint16_t)shard->index);
     wire_put_u8(&out, (uint8_t)greeting);
     wire_put_u64(&out, map_id);
@@ -118,43 +73,6 @@ say_hello(struct mesh_queue *queue, enum mesh_greeting greeting, uint64_t map_id
     int rc = skein_stream_write(queue->stream, out.data, out.count, deadline_ns);
     wire_writer_deinit(&out);
     return rc;
-}
-
-/* On a data node, returns @peer with its address replaced by the address in the configured seed
- * nodes, if they list it. This matters when all members have changed their addresses. The node can
- * learn the new addresses only from a member, and can reach a member only at a seed address. */
-static struct replica_peer
-place_of_seed(const struct partition_shard *shard, struct replica_peer peer)
-{
-    const struct replica_peer *seed = shard->host->options.root ? NULL : seed_of(shard, peer.node);
-    if (!seed)
-        return peer;
-    struct replica_peer place = *seed;
-    place.key = peer.key;
-    return place;
-}
-
-/* Chooses the address at which to dial @peer. Every second attempt uses an alternative to the
- * listed address, in case the node has moved. The node must prove its key at that address too. */
-static struct replica_peer
-choose_place(struct partition_shard *shard, struct replica_peer peer, uint32_t failure_count)
-{
-    struct skein_addr other = mesh_peer(shard, peer.node)->announced;
-    if (failure_count % 2 == 0)
-        return peer;
-    /* Alternate between the address that the node has announced and the address known from gossip.
-     * Gossip alone is not enough, because it may be outdated too, for example while the nodes have
-     * different secrets. */
-    if (shard->index == 0 && shard->host->options.root && (!other.port || failure_count % 4 == 3))
-        link_tcp_locate(shard->host->options.link, &peer.key, &other);
-    /* Also try the seed's address, which may be newer than what the node announced before a
-     * restart. */
-    struct replica_peer seed = place_of_seed(shard, peer);
-    if (other.port == 0 || (!peer_same_place(&seed, &peer) && failure_count % 8 < 4))
-        return seed;
-    peer.addr = other;
-    peer.host[0] = '\0';
-    return peer;
 }
 
 static void
@@ -168,7 +86,7 @@ send_place(struct partition_shard *shard, uint32_t to, const struct mesh_head *h
 }
 
 void
-mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct bytes message)
+mesh_on_place(struct partition_shard *shard, uint32_t from, struct bytes message)
 {
     struct mesh_peer *peer = mesh_peer(shard, from);
     struct skein_addr addr = {0};
@@ -181,12 +99,9 @@ mesh_on_place(struct partition_shard *shard, uint32_t from, bool is_hop, struct 
      * dialled only at an address that it has connected from. On loopback, keep the announced
      * address, because the source address carries no information there.
      */
-    if (!is_hop && !(net_addr_is_loopback(&peer->source) && net_addr_is_loopback(&addr)))
+    if (!(net_addr_is_loopback(&peer->source) && net_addr_is_loopback(&addr)))
         memcpy(addr.ip, peer->source.ip, sizeof addr.ip);
-    peer->announced = addr;
-    for (uint32_t i = 0; !is_hop && i < shard->host->shard_count; i++)
-        if (i != shard->index)
-            send_place(shard, shard->node, &(struct mesh_head){MESH_PLACE, from, i}, &addr);
+    peer_table_on_announced(shard->mesh.table, from, &addr);
 }
 
 static int
@@ -251,39 +166,34 @@ mesh_finds_twin(struct partition_shard *shard, const struct replica_peer *place,
 
 /* Asks @peer for its key history, to learn a new key that the listed key has endorsed. */
 static void
-ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t turn,
-                  uint32_t epoch)
+ask_for_successor(struct partition_shard *shard, const struct replica_peer *peer, uint32_t turn)
 {
     struct mesh_queue queue = {.shard = shard, .target = peer->node};
     struct key_history history = {0};
     uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT);
-    bool is_endorsed =
+    bool has_history =
         greet(&queue, peer, turn, MESH_KEY_HISTORY, 0, deadline_ns) == 0 &&
         skein_stream_read_all(queue.stream, &history, offsetof(struct key_history, list),
                               deadline_ns) == 0 &&
         history.count <= SUCCESSION_COUNT_MAX &&
         skein_stream_read_all(queue.stream, history.list, history.count * sizeof history.list[0],
-                              deadline_ns) == 0 &&
-        succession_leads_from(&history, shard->host->cluster_name, peer->node, &peer->key);
+                              deadline_ns) == 0;
     skein_stream_close(queue.stream);
-    if (!is_endorsed)
-        return;
-    struct mesh_peer *known = mesh_peer(shard, peer->node);
-    known->successor_epoch = epoch;
-    known->successor = history.current;
+    if (has_history)
+        peer_table_on_history(shard->mesh.table, peer->node, &history);
 }
 
 /* Whether to connect over the link's QUIC connection. That is also tried after a failed attempt,
  * because a listed address may be reachable only by the link, as behind a NAT. */
 static bool
-goes_by_link(struct partition_shard *shard, const struct replica_peer *peer, uint32_t failure_count)
+goes_by_link(struct partition_shard *shard, const struct peer_route *route, uint32_t failure_count)
 {
-    if (!link_relays(shard->host->options.link) || !mesh_is_keyed(shard, peer))
+    struct replica_peer self = shard->host->options.self.peer, listed = route->peer;
+    if (!link_relays(shard->host->options.link) || !route->is_keyed)
         return false;
-    const struct replica_peer *self = mesh_listed(shard, shard->node);
-    if (!self)
-        self = &shard->host->options.self.peer;
-    return replica_peer_needs_relay(peer) || replica_peer_needs_relay(self) ||
+    (void)peer_table_listing(shard->mesh.table, PEER_CLUSTER, shard->node, &self);
+    (void)peer_table_listing(shard->mesh.table, PEER_CLUSTER, route->peer.node, &listed);
+    return replica_peer_needs_relay(&listed) || replica_peer_needs_relay(&self) ||
            failure_count % 3 == 1;
 }
 
@@ -324,6 +234,8 @@ open_link_stream(struct mesh_queue *queue, const struct replica_peer *peer, uint
     struct link_dial dial = {shard->host->options.link, peer, partition_timeouts(queue->shard)};
     int rc = shard->index == 0 ? dial_link(&dial)
                                : (int)call_own(0, dial_link_in_task, &dial, SKEIN_NEVER);
+    if (rc == -SKEIN_EIDENTITY)
+        peer_table_on_wrong_key(shard->mesh.table, PEER_CLUSTER, peer->node);
     if (rc < 0)
         return rc;
     queue->stream = stream_borrow(dial.stream, 0);
@@ -337,15 +249,14 @@ static int
 open_stream(struct mesh_queue *queue, uint32_t failure_count)
 {
     struct partition_shard *shard = queue->shard;
-    const struct replica_peer *listed = mesh_listed(shard, queue->target);
+    struct peer_route route;
     skein_assert(!queue->up && !queue->stream);
-    if (!listed)
+    if (!peer_table_route(shard->mesh.table, PEER_CLUSTER, queue->target, failure_count, &route))
         return -SKEIN_ENOTFOUND;
-    const struct replica_peer peer = choose_place(shard, *listed, failure_count);
-    bool keyed = mesh_is_keyed(shard, &peer);
-    uint32_t epoch = epoch_of(shard);
+    const struct replica_peer peer = route.peer;
+    bool keyed = route.is_keyed;
     uint64_t deadline_ns = timeouts_deadline(partition_timeouts(queue->shard), TIMEOUT_OPERATION);
-    if (goes_by_link(shard, listed, failure_count))
+    if (goes_by_link(shard, &route, failure_count))
         return open_link_stream(queue, &peer, deadline_ns);
     uint32_t turn = (failure_count + 1) / 2; /* only every second attempt need use the name */
     int rc = greet(queue, &peer, turn, keyed ? MESH_KEYED : MESH_PLAINTEXT,
@@ -355,15 +266,14 @@ open_stream(struct mesh_queue *queue, uint32_t failure_count)
      * accepts a poll only with the previous key (agent.c).
      */
     bool as_before = shard->mesh.previous_tls && failure_count % 4 >= 2;
-    const struct skein_public_key key = *mesh_key(shard, &peer);
     if (rc == 0 && keyed)
         rc = skein_tls_connect(as_before ? shard->mesh.previous_tls : shard->mesh.tls,
-                               &queue->stream, &(struct skein_tls_peer){.key = &key}, NULL,
+                               &queue->stream, &(struct skein_tls_peer){.key = &peer.key}, NULL,
                                deadline_ns);
     /* Ask the peer for its new key, because the map may lag for a long time: the root records no
      * key while another membership change waits. */
     if (rc == -SKEIN_EIDENTITY && keyed)
-        ask_for_successor(shard, &peer, turn, epoch);
+        ask_for_successor(shard, &peer, turn);
     return rc < 0 ? rc : read_verdict(queue, deadline_ns);
 }
 
@@ -399,8 +309,15 @@ write_frames(struct mesh_queue *queue)
 {
     struct wire_writer frames = {0};
     struct bulk_writer bulk = {0};
+    struct peer_table *table = queue->shard->mesh.table;
+    uint32_t listed_version = peer_table_version(table) - 1;
     int rc = 0;
-    while (rc == 0 && queue->up && mesh_listed(queue->shard, queue->target)) {
+    while (rc == 0 && queue->up) {
+        if (listed_version != peer_table_version(table)) {
+            listed_version = peer_table_version(table);
+            if (!peer_table_listing(table, PEER_CLUSTER, queue->target, NULL))
+                break;
+        }
         if (queue->frames.count == 0) {
             rc = skein_wait(&queue->wake, SKEIN_NEVER);
             continue;

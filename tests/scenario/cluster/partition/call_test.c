@@ -6,6 +6,7 @@
 #include "base/audit.h"
 #include "core/sched/internal.h"
 #include "peer/link_frame.h"
+#include "peer/rotation.h"
 #include "sim/world/net/net.h"
 #include "skein/dial.h"
 #include "skein/stream.h"

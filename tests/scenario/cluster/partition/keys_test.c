@@ -3,6 +3,7 @@
  * away, rotates its own, and returns with a new one after it has lost that. Partitions follow a
  * member's rotation also before the root has recorded it. */
 #include "replica/membership/member_change.h"
+#include "peer/table/entry.h"
 #include "tests/scenario/fixture/partitions.h"
 #include "skein/key.h"
 
@@ -86,7 +87,7 @@ static int64_t
 dial_a_moved_member(void *host)
 {
     struct partition_shard *shard = partition_host_shard(host);
-    partition_map_node(shard->map, 2)->peer.addr.port++;
+    peer_table_entry(shard->mesh.table, 2)->listed[PEER_CLUSTER].peer.addr.port++;
     EXPECT(!mesh_connected(shard, 2));
     sleep_ms(500);
     EXPECT(mesh_connected(shard, 2));
@@ -112,7 +113,8 @@ PARTITION_SCENARIO(rotate_keys, {1, .manual = true}, SKEIN_PARTITION_RANGES, .ad
     rotate(2);
     restart(2, false, false);
     sleep_ms(200);
-    partitions_of(2)->key_history.count = SUCCESSION_COUNT_MAX; /* the others lead nowhere */
+    /* The entries after the real ones lead nowhere. */
+    partitions_of(2)->shards[0]->mesh.table->history.count = SUCCESSION_COUNT_MAX;
     cut(4, 1);
     cut(4, 3);
     set_running(4, true);

@@ -527,7 +527,7 @@ HOST_SCENARIO(later_leaders)
     sleep_ns(3 * SECOND_NS);
     EXPECT(strcmp(replicas_status(1).phase, "forming") == 0);
     reconciler->offer =
-        (struct assignment){ASSIGNMENT_INVITED, 1, *replica_known_nodes(api_replica(replicas[3]))};
+        (struct assignment){ASSIGNMENT_INVITED, 1, *replica_roster(api_replica(replicas[3]))};
     AWAIT(strcmp(replicas_status(1).phase, "running") == 0, 5 * SECOND_NS);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);

@@ -6,6 +6,7 @@
 #include <errno.h>
 
 #include "base/arena.h"
+#include "peer/rotation.h"
 #include "peer/transport/link_tcp.h"
 #include "peer/wire/hello.h"
 #include "replica/wire/envelope.h"
@@ -87,16 +88,19 @@ is_leaderless(void *end)
 }
 
 static void
-put_credential(void *end, struct wire_writer *out)
+put_credential(void *owner, struct wire_writer *out)
 {
-    wire_put_raw(out, fixture_text(1000), 1000);
+    const struct end *end = owner;
+    if (!rotation_put_credential(end->link->keys, "c", (uint32_t)(end - ends), out))
+        wire_put_raw(out, fixture_text(1000), 1000);
 }
 
 static enum link_verdict
 admit(void *owner, uint32_t node, const struct skein_public_key *key, struct bytes credential)
 {
     struct end *end = owner;
-    EXPECT(credential.count == 1000 && skein_public_key_equal(key, &keys[3].public_key));
+    EXPECT(credential.count == 1000 || credential.data[0] == CREDENTIAL_ENDORSEMENT);
+    EXPECT(skein_public_key_equal(key, &keys[3].public_key));
     end->asked++;
     return end->verdict;
 }
@@ -632,6 +636,13 @@ check_keys(enum transport transport)
     AWAIT(CALL(1, peer_key, 2, &key), SOON);
     EXPECT(skein_public_key_equal(&key, &keys[3].public_key));
     AWAIT(logged_count("does not have the listed key") > 0, 6 * SECOND_NS);
+    stop(2);
+
+    /* A key that the listed one has endorsed needs no verdict, and is dialled too. */
+    ends[1].verdict = LINK_WRONG_KEY;
+    other.previous_key = &keys[2];
+    start(other);
+    AWAIT(CALL(1, is_dialled, 2) && CALL(2, is_dialled, 1), 6 * SECOND_NS);
 
     /* Its connections outlast the recording of that key, but not the next one. */
     struct replica_peer listed = peer_of(2, 3);
@@ -640,8 +651,8 @@ check_keys(enum transport transport)
     sleep_ns(6 * SECOND_NS);
     EXPECT(ends[2].lost == 0 && SEND(send, 2, 0, 1) == 0);
     AWAIT(ends[1].received_count == 1, SOON);
-    ends[1].verdict = LINK_WRONG_KEY;
-    EXPECT(CALL(1, set_peer, &peers[1]) == 0 && SEND(send, 2, 0, 1) == 0);
+    listed = peer_of(2, 1);
+    EXPECT(CALL(1, set_peer, &listed) == 0 && SEND(send, 2, 0, 1) == 0);
     AWAIT(ends[2].key_refused > 0 && !CALL(2, connected, 1) && !CALL(1, connected, 2), SECOND_NS);
     EXPECT(ends[1].received_count == 1 && ends[1].lost > 0);
     listed = peer_of(2, 0);

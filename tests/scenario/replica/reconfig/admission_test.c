@@ -47,11 +47,11 @@ start(struct test_cluster *cluster)
     leader = fixture_replica(cluster, 1);
     host = leader->host;
     own = (struct replica_keys){KEY(1), .sign = sign, .verify = verify};
-    host->keys.own = &own;
+    host->keys->own = &own;
     leader->roster = host->configured;
     for (uint8_t i = 0; i < 2; i++)
         leader->roster.peers[i].key = KEY(i + 1);
-    host->keys.given = leader->roster;
+    host->keys->given = leader->roster;
     members_sync_peers(host);
 }
 
@@ -80,7 +80,7 @@ REPLICA_SCENARIO(issuing, 2)
     fence_watch(leader, &guard, NULL);
     uint64_t id = skein_wall_ns();
     uint64_t *const ids[] = {&roster->ticket_floor, &roster->peers[0].ticket,
-                             &roster->peers[1].ticket, &host->keys.last_ticket};
+                             &roster->peers[1].ticket, &host->keys->last_ticket};
     static const uint32_t nodes[] = {3, 4, 6, 7};
     roster->peers[1].to_promote = true;
     for (size_t i = 0; i < BASE_COUNT_OF(ids); i++) {
@@ -93,7 +93,7 @@ REPLICA_SCENARIO(issuing, 2)
     roster->peers[1].node = 20;
     EXPECT(invite(0) == 0 && ticket.invited.node == 21);
     roster->peers[1].node = 2;
-    host->keys.last_invited = UINT16_MAX - 1;
+    host->keys->last_invited = UINT16_MAX - 1;
     EXPECT(invite(0) == 0 && ticket.invited.node == UINT16_MAX);
     EXPECT(invite(0) == 0 && ticket.invited.node == 3);
     EXPECT(invite(5) == -SKEIN_EINVALID && strstr(fixture_why, "a data node has that number"));
@@ -191,15 +191,17 @@ REPLICA_SCENARIO(endorsements, 2)
     struct wire_writer out = {0};
     start(cluster);
     EXPECT(credential(&out).count == 0);
-    own.previous = own.key;
+    own.previous = KEY(2);
     own.key = KEY(9);
+    host->options.node = 2; /* so that the credential is that of the other member */
     struct bytes shown = credential(&out);
-    EXPECT(host->handler.admit(host, 1, &KEY(9), shown) == LINK_WELCOME);
-    EXPECT(host->handler.admit(host, 1, &KEY(8), shown) == LINK_WRONG_KEY);
-    EXPECT(host->handler.admit(host, 2, &KEY(9), shown) == LINK_WRONG_KEY);
+    host->options.node = 1;
+    EXPECT(host->handler.admit(host, 2, &KEY(9), shown) == LINK_WELCOME);
+    EXPECT(host->handler.admit(host, 2, &KEY(8), shown) == LINK_WRONG_KEY);
+    EXPECT(host->handler.admit(host, 1, &KEY(9), shown) == LINK_WRONG_KEY);
     EXPECT(host->handler.admit(host, 3, &KEY(9), shown) == LINK_WRONG_NODE);
     shown.count--;
-    EXPECT(host->handler.admit(host, 1, &KEY(9), shown) == LINK_WRONG_KEY);
+    EXPECT(host->handler.admit(host, 2, &KEY(9), shown) == LINK_WRONG_KEY);
     wire_writer_deinit(&out);
 }
 
@@ -213,7 +215,7 @@ REPLICA_SCENARIO(used_ticket_proves_cluster, 2)
     replica_claim(leader, &claim);
     EXPECT(invite(3) == 0 && claim.serves);
     cluster_id_draw_copy(host->identity.map.cluster, claim.cluster);
-    host->keys.ticket = bytes_copy(issued.data, issued.count);
+    host->keys->ticket = bytes_copy(issued.data, issued.count);
     const struct bytes shown = credential(&out);
     EXPECT(host->handler.on_claim(host, 7, &claim, (struct bytes){0}));
     EXPECT(replica_foreign_cluster_node(leader) == 7);
@@ -319,9 +321,10 @@ static uint8_t
 key_of_third(bool is_unrecorded, const char *name)
 {
     members_sync_peers(host);
-    const struct replica_peer *peer = roster_find(&host->known, 3);
-    EXPECT(peer->key_unrecorded == is_unrecorded && strcmp(peer->host, name) == 0);
-    return peer->key.bytes[0];
+    struct replica_peer peer;
+    EXPECT(host_knows(host, 3) && peer_table_listing(host->nodes, PEER_MEMBERS, 3, &peer));
+    EXPECT(peer.key_unrecorded == is_unrecorded && strcmp(peer.host, name) == 0);
+    return peer.key.bytes[0];
 }
 
 /* The log decides, and the options fill its gaps. A node that is behind believes a peer's newer
@@ -330,8 +333,8 @@ REPLICA_SCENARIO(which_key_counts, 3)
 {
     start(cluster);
     struct replica_peer *listed = &leader->roster.peers[2];
-    host->keys.given.peers[2].key = KEY(3);
-    snprintf(host->keys.given.peers[2].host, sizeof listed->host, "three");
+    host->keys->given.peers[2].key = KEY(3);
+    snprintf(host->keys->given.peers[2].host, sizeof listed->host, "three");
     EXPECT(key_of_third(true, "three") == 3);
     listed->addr.port++;
     EXPECT(key_of_third(true, "") == 3);
@@ -341,18 +344,19 @@ REPLICA_SCENARIO(which_key_counts, 3)
     EXPECT(leader->removal.was_member && key_of_third(false, "") == 4); /* it was removed */
     leader->removal.was_member = false;
     EXPECT(key_of_third(false, "") == 3);
-    host->keys.newer = leader->roster;
-    host->keys.newer.peers[2].key = KEY(5);
-    host->keys.newer_index = leader->applied_index + 1;
+    host->keys->newer = leader->roster;
+    host->keys->newer.peers[2].key = KEY(5);
+    host->keys->newer_index = leader->applied_index + 1;
     EXPECT(key_of_third(false, "") == 5);
-    host->keys.newer_index--;
+    host->keys->newer_index--;
     leader->roster.count = 2;
     EXPECT(key_of_third(true, "three") == 3);
     leader->roster.count = 3;
     leader->phase = REPLICA_RUNNING;
     leader->removal.was_member = true;
     sleep_ms(2 * FIXTURE_TICK_MS);
-    EXPECT(roster_find(&host->known, 3)->key.bytes[0] == 4);
+    EXPECT(peer_table_has_key(host->nodes, PEER_MEMBERS, 3, &listed->key) &&
+           listed->key.bytes[0] == 4);
 }
 
 /* Until there is a checkpoint, each restart would accept the key of a removed member again. */
@@ -360,7 +364,7 @@ REPLICA_SCENARIO(removal_is_checkpointed, 5)
 {
     fixture_start_led_by(cluster, 1);
     own = (struct replica_keys){KEY(1), .migrating = true};
-    fixture_replica(cluster, 2)->host->keys.own = &own;
+    fixture_replica(cluster, 2)->host->keys->own = &own;
     for (uint64_t step = 0; step <= 2; step++) {
         if (step == 0)
             test_change(cluster, REPLICA_DEMOTE, TEST_NODES(5));
@@ -407,7 +411,7 @@ REPLICA_SCENARIO(refused_before_admission, 3)
     EXPECT(joining->phase == REPLICA_JOINING && raft_term(joining->raft) == 0);
     for (uint32_t node = 1; node <= 2; node++) {
         host_peer(joining->host, node)->path.heard_ns = 1;
-        host_peer(joining->host, node)->refused_ns = skein_now_ns();
+        peer_table_edit_profile(joining->host->nodes, node)->refused_ns = skein_now_ns();
     }
     members_tick(joining->host, skein_now_ns());
     EXPECT(!fixture_has_failed(cluster, 3));

@@ -287,7 +287,7 @@ REPLICA_SCENARIO(steps_follow_events, 3)
         }
         sleep_ms(FIXTURE_TIMEOUT_MS);
         EXPECT_HAS(leader->change.status.note, round ? "handed over" : "leadership was lost");
-        EXPECT(!roster_find(&leader->host->known, 9));
+        EXPECT(!host_knows(leader->host, 9));
         EXPECT(replica_transfer(fixture_replica(cluster, test_leader(cluster)), 1, fixture_why) ==
                0);
         sleep_ms(FIXTURE_TIMEOUT_MS);

@@ -102,6 +102,6 @@ REPLICA_SCENARIO(only_a_lagging_member_answers, 4)
     fixture_start(cluster, 3);
     restart(cluster, 4);
     sleep_ms(10 * FIXTURE_TIMEOUT_MS);
-    EXPECT(host_peer(fixture_replica(cluster, 4)->host, 3)->refused_ns != 0);
+    EXPECT(peer_table_profile(fixture_replica(cluster, 4)->host->nodes, 3)->refused_ns != 0);
     expect_patience_and_admission(cluster);
 }

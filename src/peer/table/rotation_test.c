@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a key's history leads only along endorsements that its previous keys have signed. */
-#include "cluster/partition/transport/succession.h"
+#include "peer/rotation.h"
 
 #include <errno.h>
 #include <setjmp.h>
@@ -10,8 +10,7 @@
 
 #include <cmocka.h>
 
-#include "cluster/partition/internal.h"
-#include "replica/keys/endorsement.h"
+#include "peer/table/entry.h"
 #include "tests/support/disk_fixture.h"
 
 #define NODE 7
@@ -25,6 +24,9 @@ key_of(uint8_t number)
     return key;
 }
 
+static const struct replica_keys verifier = {.verify = skein_public_key_verify};
+
+/* The text that is signed is spelled out here, because released nodes check it. */
 static void
 rotate(struct key_history *history, uint8_t from, uint8_t to, uint8_t signer)
 {
@@ -33,7 +35,9 @@ rotate(struct key_history *history, uint8_t from, uint8_t to, uint8_t signer)
     struct wire_writer body = {0};
     entry->previous = key_of(from).public_key;
     entry->next = history->current = key_of(to).public_key;
-    endorsement_put(&body, "skein", NODE, &entry->next);
+    wire_put_raw(&body, "skein successor\7\0\0\0", 19);
+    wire_put_raw(&body, entry->next.bytes, sizeof entry->next.bytes);
+    wire_put_raw(&body, "skein", 5);
     skein_key_sign(&secret, body.data, body.count, entry->signature);
     wire_writer_deinit(&body);
 }
@@ -42,7 +46,28 @@ static bool
 leads_from(const struct key_history *history, uint8_t known)
 {
     const struct skein_key key = key_of(known);
-    return succession_leads_from(history, "skein", NODE, &key.public_key);
+    return rotation_leads_from(&verifier, "skein", NODE, &key.public_key, history);
+}
+
+static struct peer_table *table;
+
+static void
+stop(void)
+{
+    struct link_secure *secure = table ? table->secure : NULL;
+    peer_table_close(table);
+    link_secure_close(secure);
+    table = NULL;
+}
+
+/* Starts a node with key @to, and with the previous key @from unless that is 0. */
+static void
+restart(uint8_t from, uint8_t to)
+{
+    const struct skein_key previous = key_of(from), key = key_of(to);
+    const struct link_tcp_options options = {.key = &key, .previous_key = from ? &previous : NULL};
+    stop();
+    table = peer_table_open(NODE, "skein", 0, link_secure_open(&options), false);
 }
 
 static void
@@ -63,8 +88,10 @@ a_history_holds_for_one_node_of_one_cluster(void **state)
     struct key_history history = {0};
     rotate(&history, 1, 2, 1);
     assert_true(leads_from(&history, 1));
-    assert_false(succession_leads_from(&history, "skein", NODE + 1, &history.list[0].previous));
-    assert_false(succession_leads_from(&history, "other", NODE, &history.list[0].previous));
+    assert_false(
+        rotation_leads_from(&verifier, "skein", NODE + 1, &history.list[0].previous, &history));
+    assert_false(
+        rotation_leads_from(&verifier, "other", NODE, &history.list[0].previous, &history));
 }
 
 static void
@@ -103,19 +130,14 @@ sample_main(void *folder)
         "\x71\xf8\xde\xdb\x9e\x2f\xc5\xa0\x70\xed\x47\x0a\x29\x7d\x6c\x92\xca\x53\xed\xc6"
         "\xee\x6c\x7c\x4b\x88\xa4\x32\x08\x83\xcc\xd4\xe2\xd6\xe9\xc9\x60\x7f\x2a\x82\x90"
         "\x1f\xfe\x52\xe6\xea\xd3\xe6\x0f";
-    static struct partition_host host;
-    const struct skein_key previous = key_of(2);
     char path[300];
     snprintf(path, sizeof path, "%s/successions", (const char *)folder);
     disk_test_write(path, sample, sizeof sample - 1);
-    host = (struct partition_host){.cluster_name = "skein", .data_dir = folder, .key = key_of(3)};
-    host.options.key = &host.key;
-    host.options.previous_key = &previous;
-    host.options.replica.node = NODE;
-    succession_init(&host);
-    assert_false(leads_from(&host.key_history, 1));
-    succession_keep(&host);
-    assert_true(leads_from(&host.key_history, 1));
+    restart(2, 3);
+    assert_false(leads_from(&table->history, 1));
+    peer_table_keep_history(table, folder);
+    assert_true(leads_from(&table->history, 1));
+    stop();
     return 0;
 }
 
@@ -128,21 +150,12 @@ a_stored_history_is_continued(void **state)
     disk_test_remove(folder);
 }
 
-/* Starts a node with key @to, and with the previous key @from unless that is 0. */
-static struct partition_host *
+static struct peer_table *
 start(char *folder, uint8_t from, uint8_t to)
 {
-    static struct partition_host host;
-    const struct skein_key previous = key_of(from);
-    host = (struct partition_host){.cluster_name = "skein", .key = key_of(to)};
-    host.data_dir = folder;
-    host.options.key = &host.key;
-    host.options.previous_key = from ? &previous : NULL;
-    host.options.replica.node = NODE;
-    succession_init(&host);
-    host.options.previous_key = NULL;
-    succession_keep(&host);
-    return &host;
+    restart(from, to);
+    peer_table_keep_history(table, folder);
+    return table;
 }
 
 static int
@@ -151,33 +164,34 @@ rotations_main(void *folder)
     const uint8_t last = SUCCESSION_COUNT_MAX + 2;
     char path[300];
     snprintf(path, sizeof path, "%s/successions", (const char *)folder);
-    assert_int_equal(start(folder, 0, 1)->key_history.count, 0);
+    assert_int_equal(start(folder, 0, 1)->history.count, 0);
     for (uint8_t key = 1; key <= SUCCESSION_COUNT_MAX; key++)
-        assert_int_equal(start(folder, key, key + 1)->key_history.count, key);
+        assert_int_equal(start(folder, key, key + 1)->history.count, key);
 
     /* A restart, with the previous key or without it, adds nothing and writes nothing. */
     *disk_test_fault() = (struct disk_test_fault){BACKEND_WRITE, .countdown = 1, .code = -EIO};
-    assert_true(leads_from(&start(folder, last - 2, last - 1)->key_history, 1));
-    assert_true(leads_from(&start(folder, 0, last - 1)->key_history, 1));
+    assert_true(leads_from(&start(folder, last - 2, last - 1)->history, 1));
+    assert_true(leads_from(&start(folder, 0, last - 1)->history, 1));
 
     /* After a failed write it is tried again. The oldest rotation makes room. */
-    struct partition_host *host = start(folder, last - 1, last);
-    assert_false(host->has_kept_key_history);
-    assert_true(leads_from(&host->key_history, last - 1));
+    (void)start(folder, last - 1, last);
+    assert_false(table->has_kept_history);
+    assert_true(leads_from(&table->history, last - 1));
     *disk_test_fault() = (struct disk_test_fault){0};
-    succession_keep(host);
-    assert_true(host->has_kept_key_history);
-    host = start(folder, 0, last);
-    assert_int_equal(host->key_history.count, SUCCESSION_COUNT_MAX);
-    assert_true(leads_from(&host->key_history, 2));
-    assert_false(leads_from(&host->key_history, 1));
+    peer_table_keep_history(table, folder);
+    assert_true(table->has_kept_history);
+    (void)start(folder, 0, last);
+    assert_int_equal(table->history.count, SUCCESSION_COUNT_MAX);
+    assert_true(leads_from(&table->history, 2));
+    assert_false(leads_from(&table->history, 1));
 
     /* A damaged file is begun anew. */
     disk_test_flip(path, 100, 1);
-    assert_true(start(folder, last, last + 1)->has_kept_key_history);
-    host = start(folder, 0, last + 1);
-    assert_int_equal(host->key_history.count, 1);
-    assert_true(leads_from(&host->key_history, last));
+    assert_true(start(folder, last, last + 1)->has_kept_history);
+    (void)start(folder, 0, last + 1);
+    assert_int_equal(table->history.count, 1);
+    assert_true(leads_from(&table->history, last));
+    stop();
     return 0;
 }
 
