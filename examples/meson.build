@@ -100,7 +100,7 @@ endif
 # tests/cpp builds this one, because the library's own build needs no C++ compiler.
 install_subdir('jobs', install_dir: get_option('datadir') / 'doc/skein/examples')
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
-executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
+example_counters = executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
 executable('counters_simulate', 'counters/simulate.c', kwargs: example,
   dependencies: [http, sim_user])
 example_transactions = executable('11_transactions', '11_transactions.c', kwargs: example,

@@ -129,13 +129,14 @@ struct skein_machine_extras {
     /* The types of a table's machine, which skein/node.hpp fills in. A node then refuses to start
      * with types that would misread its cluster's data. See skein_node_wait_understood. */
     const char *schema;
-    uint64_t reserved[8];
+    void *adoption; /* internal to skein/typed.h */
+    uint64_t reserved[7];
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                              \
     {                                                                                          \
         NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
-            NULL, true, 0, NULL, 0, NULL, SKEIN_ZEROED                                         \
+            NULL, true, 0, NULL, 0, NULL, NULL, SKEIN_ZEROED                                   \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

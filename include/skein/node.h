@@ -135,6 +135,12 @@ struct skein_node_options {
 
 #define SKEIN_NODE_OPTIONS_INIT SKEIN_ZEROED
 
+/* Gives @node_options your own options: the array @rows, which fill the struct @values. */
+#define SKEIN_NODE_SETTINGS(node_options, rows, values)            \
+    ((node_options).options = (rows),                              \
+     (node_options).option_count = sizeof(rows) / sizeof(*(rows)), \
+     (node_options).settings = &(values), (node_options).settings_bytes = sizeof(values))
+
 /*
  * skein_node_main - a complete program that runs one node, as `skein serve` does. It answers
  * --help and --version, starts the runtime, logs to standard error, exports telemetry, reloads its

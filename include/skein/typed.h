@@ -65,6 +65,8 @@ struct skein_step {
  *   bool name_first(step, key, n, &row)    the first row whose first n parts are those of `key`
  *   bool name_next(step, key, n, &row)     the next such row, or the first if `row` is zeroed
  *   struct name_row name_after(step, key)  a row from which name_next continues after `key`
+ *   size_t name_page(step, key, n, &after, limit, &values)     the values of up to `limit` such
+ *       rows after the key `after`, which may be NULL, as an array in the step's arena
  *   bool name_migrating(step, &row)        in `migrate`, the next row of this step
  *
  * The table may be changed between any two of these calls. For the machine's `feed_rows`, these
@@ -76,6 +78,15 @@ struct skein_step {
  *   int name_changed(&record, arena, &row)        read such a feed's record, as skein_struct_read
  */
 #define SKEIN_TABLE(name, key_tag, value_tag) SKEIN_TABLE_(name, key_tag, value_tag)
+
+/* SKEIN_PAGE(tag, item_tag) declares and describes a reply that has `items` and their `count`, for
+ * name_page and skein_typed_list. */
+#define SKEIN_PAGE(tag, item_tag) \
+    struct tag {                  \
+        struct item_tag *items;   \
+        size_t count;             \
+    };                            \
+    SKEIN_STRUCT(tag, SKEIN_ARRAY_OF(items, count, item_tag))
 
 /* skein_step_refuse - give the reason for a refusal with the HTTP @status, from 400 to 599.
  * **Returns** @status, for the function to return. */
@@ -126,6 +137,29 @@ struct skein_typed_table {
     uint64_t reserved[4];
 };
 
+/*
+ * The untyped table (skein/table.h) that a machine was in its earlier editions. The first three
+ * fields are as in that version's skein_node_options, and serve until the next edition is in force.
+ * Each partition then converts its rows in steps, while typed requests wait. No untyped key may
+ * begin with the name of a typed table and a NUL.
+ */
+struct skein_untyped {
+    const struct skein_machine_ops *machine;
+    const struct skein_machine_extras *extras;
+    size_t (*key_of)(const void *command, size_t count, const void **out_key);
+    /* convert - put the typed rows that replace one untyped row, which is then removed. They must
+     * have its routing key. A NUL follows @key. An invalid change stops the replica. */
+    void (*convert)(struct skein_step *step, struct skein_bytes key, struct skein_bytes value);
+    uint64_t reserved[4];
+};
+
+/*
+ * skein_untyped_may_send - whether a handler may still send @request to the untyped machine, and so
+ * serve during a rolling upgrade. If not, or if that request fails with -SKEIN_EFORMAT, which means
+ * that it had no effect, make the typed call. **Runs on** any shard.
+ */
+bool skein_untyped_may_send(struct skein_node *node, const void *request, size_t count);
+
 /* Only `name` and `requests` are required. */
 struct skein_typed_machine {
     const char *name; /* as in skein_machine_ops, like `edition` */
@@ -146,6 +180,7 @@ struct skein_typed_machine {
     /* Changes the rows for @edition, as in skein/machine.h. If it calls name_migrating, further
      * steps follow until it has been offered all rows. An invalid change stops the replica. */
     void (*migrate)(struct skein_step *step, uint16_t edition);
+    const struct skein_untyped *untyped;
     uint16_t edition;
     uint64_t reserved[8];
 };
@@ -218,6 +253,11 @@ int skein_typed_call(struct skein_caller *caller, const struct skein_type *type,
                      const void *request, const struct skein_type *reply_type, void *out_reply,
                      uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* skein_typed_reply - make that call, and answer the caller's `x` with @status and the reply.
+ * **Returns** as skein_typed_call and skein_http_reply_struct, for the handler to return. */
+int skein_typed_reply(struct skein_caller *caller, int status, const struct skein_type *type,
+                      const void *request) SKEIN_MUST_CHECK;
+
 /*
  * skein_typed_list - run a query on every partition, and merge the answers into one page. The page
  * has one field, an array of structs. It gets the first @limit of all items, ordered like keys by
@@ -269,8 +309,8 @@ int skein_typed_submit(const struct skein_caller *caller, struct skein_typed_req
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
 /* skein_rows_get, skein_rows_put, skein_rows_remove, skein_rows_next, skein_rows_after,
- * skein_rows_migrating, skein_rows_follow, skein_rows_changed - the functions of SKEIN_TABLE,
- * without their checks of types. */
+ * skein_rows_page, skein_rows_migrating, skein_rows_follow, skein_rows_changed - the functions of
+ * SKEIN_TABLE, without their checks of types. */
 bool skein_rows_get(struct skein_step *step, const struct skein_typed_table *table, const void *key,
                     void *out_value);
 void skein_rows_put(struct skein_step *step, const struct skein_typed_table *table, const void *key,
@@ -282,6 +322,9 @@ bool skein_rows_next(struct skein_step *step, const struct skein_typed_table *ta
                      void *out_key, void *out_value);
 struct skein_bytes skein_rows_after(struct skein_step *step, const struct skein_typed_table *table,
                                     const void *key);
+size_t skein_rows_page(struct skein_step *step, const struct skein_typed_table *table,
+                       const void *prefix, size_t part_count, const void *after, size_t limit,
+                       void *out_values);
 bool skein_rows_migrating(struct skein_step *step, const struct skein_typed_table *table,
                           struct skein_bytes *position, void *out_key, void *out_value);
 int skein_rows_follow(struct skein_caller *caller, const struct skein_typed_table *table,
@@ -321,6 +364,9 @@ int skein_rows_changed(const struct skein_typed_table *table,
     { r_->position.count = 0; return table##_next(s_, k_, n_, r_); }                               \
     SKEIN_INLINE_ struct table##_row table##_after(struct skein_step *s_, struct K k_)             \
     { return (struct table##_row){.position = skein_rows_after(s_, &(table), &k_)}; }              \
+    SKEIN_INLINE_ size_t table##_page(struct skein_step *s_, struct K k_, size_t n_,               \
+                                      const struct K *a_, size_t l_, struct V **v_)                \
+    { return skein_rows_page(s_, &(table), &k_, n_, a_, l_, v_); }                                 \
     SKEIN_INLINE_ bool table##_migrating(struct skein_step *s_, struct table##_row *r_)            \
     { return skein_rows_migrating(s_, &(table), &r_->position, &r_->key, &r_->value); }           \
     SKEIN_INLINE_ int table##_stream(struct skein_caller *c_, struct K k_, size_t n_,              \

@@ -155,15 +155,38 @@ read_damage(struct replica_source *source, void *data, size_t count)
     return -SKEIN_ECORRUPT;
 }
 
+/* A disk, a backup or a peer may be of any version, and a row under another key would seem absent.
+ */
+static int
+check_tables(const struct adapted *instance)
+{
+    const struct skein_machine_extras *extras = &instance->adapter->extras;
+    if (!extras->schema)
+        return 0;
+    return schema_check_tables(bytes_borrow(extras->schema, strlen(extras->schema)), instance->user,
+                               extras->adoption != NULL);
+}
+
+/* A table on disk is not loaded. Its storage errors are left to the callers that repair them. */
+static int
+instance_open(void **out_instance, const char *dir, void *config)
+{
+    const struct adapter *adapter = config;
+    int rc = ((const struct node_machine *)adapter->owner)->open(out_instance, dir, config);
+    if (rc < 0 || check_tables(*out_instance) != -SKEIN_EFORMAT)
+        return rc;
+    adapter->ops.close(*out_instance);
+    *out_instance = NULL;
+    return skein_machine_fail(-SKEIN_EFORMAT, "this program would misread the table; see the log");
+}
+
 static int
 instance_load(void *arg, struct replica_source *source)
 {
     struct adapted *instance = arg;
     int rc = load(instance, source, 0, &(bool){false});
-    /* A backup or a peer may be of any version, and a row under another key would seem absent. */
-    const char *schema = instance->adapter->extras.schema;
-    if (rc == 0 && schema)
-        rc = schema_check_tables(bytes_borrow(schema, strlen(schema)), instance->user);
+    if (rc == 0)
+        rc = check_tables(instance);
     if (rc < 0) /* a load that fails is how a machine is emptied */
         (void)!adapter_load_with(instance, instance->adapter->user.snapshot_load,
                                  &(struct replica_source){read_damage});
@@ -226,6 +249,8 @@ node_machine_init(struct node_machine *machine, const struct skein_node_options 
         machine->count_bytes = table_machine_count_bytes;
     machine->adapter->owner = machine;
     machine->adapter->ops.name = machine->name;
+    machine->open = machine->adapter->ops.open;
+    machine->adapter->ops.open = instance_open;
     machine->adapter->ops.snapshot_save = instance_save;
     machine->adapter->ops.snapshot_load = instance_load;
 }

@@ -23,6 +23,7 @@ struct node_machine {
     struct skein_partitions *partitions; /* wraps the commands */
     struct adapter *adapter;             /* which it owns */
     int (*merge)(void *machine, struct skein_source *source);
+    int (*open)(void **out_instance, const char *dir, void *config); /* the adapter's own */
     uint64_t (*count_bytes)(void *machine);
     bool can_partition;
     char name[sizeof NODE_MACHINE_PREFIX + NODE_NAME_BYTES_MAX];

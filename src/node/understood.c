@@ -36,7 +36,7 @@ judge_request(void *arg)
         return has_leader ? -SKEIN_EFORMAT : -SKEIN_ENOLEADER;
     }
     const struct bytes command = bytes_borrow(request->command, request->command_bytes);
-    for (size_t i = 0; i < versions->count; i++)
+    for (size_t i = 0; i < versions->count && command.count > 0; i++)
         if (node_version_matters(node, &versions->list[i]) &&
             !schema_understands(versions->list[i].description, versions->description, command,
                                 request->write))

@@ -561,8 +561,11 @@ node_versions_stop(struct skein_node *node)
 uint16_t
 node_edition(struct skein_node *node)
 {
-    return is_partitioned(node) ? larger(node->versions.lowest, 1)
-                                : replica_edition(node->replicas.root).machine;
+    if (is_partitioned(node))
+        return larger(node->versions.lowest, 1);
+    if (node->machine.adapter->extras.adoption && !control_is_witness(node->replicas.root))
+        return adapter_serving_edition(replica_machine(node->replicas.root));
+    return replica_edition(node->replicas.root).machine;
 }
 
 /* Returns whether @edition is in force for @key. If it is not known to be in force in all

@@ -55,7 +55,7 @@ replica_lib = static_library('skein_replica',
   'driver/ready.c', 'driver/replica.c', 'driver/round.c', 'driver/round_audit.c',
   'driver/stall.c', 'driver/status.c',
   'api/adapter.c', 'api/api.c', 'api/api_files.c', 'api/api_members.c', 'api/api_remote.c',
-  'api/adapter_audit.c', 'api/adapter_story.c', 'api/adapter_timer.c',
+  'api/adapter_adoption.c', 'api/adapter_audit.c', 'api/adapter_story.c', 'api/adapter_timer.c',
   'api/adapter_save.c', 'api/adapter_trial.c', 'api/adapter_undo.c',
   'api/shortage.c', 'api/table_machine.c',
   c_args: lz4.found() ? ['-DHAVE_LZ4'] : [], include_directories: inc, dependencies: lz4)

@@ -41,7 +41,8 @@ struct table_guard {
         /* The query is being repeated without all that, to see whether its answer depends on it. */
         bool is_withheld;
     } overview;
-    bool wants_undo; /* the machine has called skein_command_undo */
+    bool wants_undo;     /* the machine has called skein_command_undo */
+    bool is_unconverted; /* the request and the rows are not both typed, or both untyped */
     /* If `compares` is set, has_changed tells whether any row got another value or was removed. */
     bool compares, has_changed;
     /* before_change - see each change that is not refused. @value is NULL for a removal, whose row

@@ -9,6 +9,8 @@ test('node/service', executable('node_service_test', 'service_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/session', executable('node_session_test', 'session_test.c',
   dependencies: [node, sim_user, cmocka]), suite: 'unit', timeout: 180)
+test('node/adoption', executable('node_adoption_test', 'adoption_test.c',
+  dependencies: [without_debug_info, node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 test('node/typed', executable('node_typed_test', 'typed_test.c', 'typed_old.c',
   dependencies: [without_debug_info, node, sim_user, cmocka]), suite: 'unit', timeout: 180)
 # It keeps its debug information, by which the simulator finds a clock in a static link.

@@ -96,7 +96,13 @@ find(struct skein_step *step, const struct place *place, struct item *out_item)
 static int
 list_items(struct skein_step *step, const struct list *list, struct page *page)
 {
-    struct items_row row = items_after(step, list->after);
+    struct item *two;
+    page->count = (uint32_t)items_page(step, list->after, 0, &list->after, 2, &two);
+    for (uint32_t i = 0; i < page->count; i++)
+        page->items[i] = two[i];
+    if (page->count < 2)
+        return 0;
+    struct items_row row = items_after(step, (struct place){two[1].shelf, two[1].rank});
     while (page->count < 4 && items_next(step, list->after, 0, &row))
         page->items[page->count++] = row.value;
     return 0;

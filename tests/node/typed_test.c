@@ -111,6 +111,14 @@ put_item(struct skein_http_exchange *x, void *arg)
 }
 
 static int
+get_item(struct skein_http_exchange *x, void *arg)
+{
+    struct skein_caller caller = {&new_shop, x};
+    struct place place = {skein_http_param(x, "shelf")};
+    return skein_typed_reply(&caller, 203, SKEIN_AS(place, &place));
+}
+
+static int
 follow(struct skein_http_exchange *x, void *arg)
 {
     struct skein_caller caller = {&new_shop, x};
@@ -126,7 +134,7 @@ add_event(void *all, const struct skein_http_event *event)
 static void
 the_client_gets_the_status(const char *cursor)
 {
-    char reply[100];
+    char reply[200];
     struct skein_http_request request = {"PUT", "http://127.0.0.1/one"};
     EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 200 && is(reply, ""));
     request.url = "http://127.0.0.1/pay";
@@ -134,6 +142,11 @@ the_client_gets_the_status(const char *cursor)
     EXPECT(is(reply, "{\"error\":\"shelf web costs money\"}"));
     request.url = "http://127.0.0.1/two";
     EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 200 && is(reply, "one"));
+    request = (struct skein_http_request){"GET", "http://127.0.0.1/web"};
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 203);
+    EXPECT(strstr(reply, "{\"shelf\":\"web\",\"rank\":0,\"name\":\"two\","));
+    request.url = "http://127.0.0.1/none";
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 404);
 
     char url[256], id[256] = "", events[256] = "";
     snprintf(url, sizeof(url), "http://127.0.0.1/?cursor=%s", cursor);
@@ -214,7 +227,7 @@ static int
 run_alone(struct skein_sim *sim, uint32_t number, void *arg)
 {
     static const struct skein_http_route_row routes[] = {
-        {"PUT", "/:name", put_item}, {"GET", "/", follow}, {0}};
+        {"PUT", "/:name", put_item}, {"GET", "/:shelf", get_item}, {"GET", "/", follow}, {0}};
     const struct skein_node_options options = {.routes = routes, .transaction_edition = 1};
     struct shop shop = {{sim, number}};
     if (open_shop(&shop, &new_shop, &options,
@@ -243,9 +256,19 @@ stock_quietly(struct skein_step *step, const struct item *item)
     return 0;
 }
 
+SKEIN_PAGE(shelf, item)
+
+static int
+list_shelf(struct skein_step *step, const struct place *place, struct shelf *shelf)
+{
+    shelf->count = items_page(step, *place, 1, NULL, SIZE_MAX, &shelf->items);
+    return 0;
+}
+
 static const struct skein_typed_machine shop_with_rows = {
     .name = "shop",
-    .requests = SKEIN_REQUESTS(SKEIN_ACTION(item, stock_quietly), SKEIN_ACTION(clear, clear_shelf)),
+    .requests = SKEIN_REQUESTS(SKEIN_ACTION(item, stock_quietly), SKEIN_ACTION(clear, clear_shelf),
+                               SKEIN_QUERY(place, shelf, list_shelf)),
     .tables = SKEIN_TABLES(&items),
     .feed_rows = &items};
 
@@ -295,6 +318,13 @@ run_rows(struct skein_sim *sim, uint32_t number, void *arg)
                       "\"size\":\"small\",\"code\":\"\",\"tags\":[],"
                       "\"due_ms\":\"1970-01-01T00:00:00.000000Z\",\"cents\":0}}"
                       "{\"key\":[\"a\",-2],\"removed\":true}"));
+
+    struct place place = {"aa"};
+    struct shelf shelf;
+    for (int32_t rank = 0; rank < 100; rank++)
+        EXPECT(STOCK(caller, "aa", rank) == 0);
+    EXPECT(skein_typed_call(caller, SKEIN_AS(place, &place), SKEIN_AS(shelf, &shelf), SOON) == 0);
+    EXPECT(shelf.count == 100 && shelf.items[15].rank == 15 && shelf.items[99].rank == 99);
     skein_bytes_unref(&raw.reply);
     skein_bytes_unref(&raw.cursor);
     close_shop(&shop);

@@ -35,13 +35,15 @@ foreach name, arguments : {
     'upgrade_lmdb': ['upgrade', '0.10.0', '--store', 'lmdb'],
     'upgrade_keys_partitions': ['upgrade', '0.10.0', '--keys', '--partitions', '4'],
     'upgrade_setup': ['upgrade-setup', '0.10.0'],
+    'upgrade_counters': ['upgrade-counters', '0.10.0', '--partitions', '2'],
     'upgrade_etcd': ['upgrade-etcd', '0.10.0'],
     'refusal': ['refusal', '0.9.0', '--keys', '--partitions', '4']}
   # The gate builds only the last release.
   is_gated = name in ['data', 'services'] or ('0.10.0' in arguments and name != 'upgrade_setup')
   tier = is_gated ? 'long' : 'full'
   test('compat_' + name, bash, args: [files('../compat/run.sh'), build_root, arguments],
-    depends: installable, suite: ['program', tier, 'unsanitized'], timeout: name == 'data' ? 1200 : 600,
+    depends: [installable, example_counters], suite: ['program', tier, 'unsanitized'],
+    timeout: name == 'data' ? 1200 : 600,
     priority: name == 'data' ? 2 : 0)
 endforeach
 test('units_prepare', find_program('prepare_test.sh'), suite: 'unsanitized')

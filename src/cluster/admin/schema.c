@@ -212,20 +212,48 @@ key_fits(struct bytes schema, struct bytes name, struct bytes rest)
     return find(schema, bytes_borrow(path, root_bytes), &line) && is_word(line.type, shape);
 }
 
+/* Moves @cursor to the next table that has lines in @rest, and puts its name and a NUL in @name. */
+static bool
+seek_table(struct bytes *rest, struct skein_table_cursor *cursor, struct wire_writer *name)
+{
+    for (struct line line; take_line(rest, &line);) {
+        if (!take_prefix(&line.path, "table."))
+            continue;
+        const struct bytes own = take_until(&line.path, '.');
+        if (!is_word(line.path, "key"))
+            continue;
+        name->count = 0;
+        wire_put_raw(name, own.data, own.count);
+        wire_put_u8(name, 0);
+        skein_table_cursor_seek(cursor, name->data, name->count);
+        return true;
+    }
+    return false;
+}
+
 int
-schema_check_tables(struct bytes schema, struct skein_table *table)
+schema_check_tables(struct bytes schema, struct skein_table *table, bool allows_others)
 {
     struct skein_table_cursor *cursor = skein_table_cursor_open(table, "", 0);
     struct wire_writer next = {0};
     struct skein_bytes key;
-    int rc;
-    while ((rc = skein_table_cursor_next(cursor, &key, NULL)) == 0) {
+    int rc = 0;
+    for (struct bytes rest = schema; !allows_others || seek_table(&rest, cursor, &next);) {
+        rc = skein_table_cursor_next(cursor, &key, NULL);
+        bool is_empty = rc == -SKEIN_ENOTFOUND ||
+                        (rc == 0 && allows_others &&
+                         (key.count < next.count || memcmp(key.data, next.data, next.count) != 0));
+        if (allows_others && is_empty)
+            continue;
+        if (rc < 0)
+            break;
         struct bytes parts = bytes_borrow(key.count ? key.data : (const void *)"", key.count);
         const struct bytes name = take_until(&parts, '\0');
         if (!key_fits(schema, name, parts)) {
             obs_log(OBS_ERROR, "service", "the state has a table that this program would misread",
                     "table=\"%.*s\" fix=\"%s\"", SHOWN(name),
-                    "run a version that has this table, with the same type of key");
+                    "run a version that has this table, with the same type of key; the rows of an "
+                    "untyped table need the machine's `untyped`");
             rc = -SKEIN_EFORMAT;
             break;
         }

@@ -18,9 +18,10 @@ bool schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY
 struct skein_table;
 
 /* schema_check_tables - check that a program with @schema would find the rows of @table. It looks
- * at the first key of each typed table. **Returns** 0; -SKEIN_EFORMAT, which it logs; a storage
- * error. */
-int schema_check_tables(struct bytes schema, struct skein_table *table) SKEIN_MUST_CHECK;
+ * at the first key of each typed table. With @allows_others, it ignores the rows outside of the
+ * schema's tables. **Returns** 0; -SKEIN_EFORMAT, which it logs; a storage error. */
+int schema_check_tables(struct bytes schema, struct skein_table *table,
+                        bool allows_others) SKEIN_MUST_CHECK;
 
 /* schema_reads_row - whether a program with @schema would find this row, and read all of it. */
 bool schema_reads_row(struct bytes schema, struct bytes key, struct bytes value);

@@ -159,8 +159,11 @@ skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request
         framed.level = caller->level;
         framed.stale_ns = caller->stale_ns;
     }
-    int rc = skein_node_wait_understood(caller_node(caller), &framed,
-                                        request->edition ? request->edition : 1, deadline_ns);
+    struct skein_node *node = caller_node(caller);
+    int rc = adoption_wait(node, bytes_borrow(framed.key, framed.key_bytes), deadline_ns);
+    if (rc == 0)
+        rc = skein_node_wait_understood(node, &framed, request->edition ? request->edition : 1,
+                                        deadline_ns);
     if (rc == 0)
         rc = send_frame(caller, request, &framed, deadline_ns);
     wire_writer_deinit(&frame);
@@ -282,6 +285,25 @@ skein_typed_call(struct skein_caller *caller, const struct skein_type *type, con
         rc = read_reply(&call, sent.reply, reply_type, out_reply);
     skein_bytes_unref(&sent.reply);
     return call_end(&call, rc);
+}
+
+int
+skein_typed_reply(struct skein_caller *caller, int status, const struct skein_type *type,
+                  const void *request)
+{
+    TYPE_REQUIRE_STRUCT(type, request);
+    USAGE_REQUIRE(caller && caller->machine && caller->x, "it needs a `machine` and `x`");
+    const struct skein_typed_handler *handler = find_handler(caller->machine, type, NULL);
+    const struct skein_type *reply_type = handler->reply ? handler->reply() : NULL;
+    void *reply = reply_type ? skein_http_alloc(caller->x, reply_type->bytes) : NULL;
+    if (reply_type && !reply)
+        return -SKEIN_ENOMEM;
+    int rc = skein_typed_call(caller, type, request, reply_type, reply, SKEIN_NEVER);
+    if (rc < 0)
+        return rc;
+    if (!reply_type)
+        return skein_http_reply_text(caller->x, status, "");
+    return skein_http_reply_struct(caller->x, status, reply_type, reply);
 }
 
 /* ---- listings ---- */

@@ -46,7 +46,8 @@ stream(struct skein_caller *caller, struct bytes prefix, const char *cursor)
                                                       .cursor = cursor,
                                                       .format = rows ? format_row : format_record,
                                                       .arg = (void *)rows};
-    return skein_node_stream_feed(caller_node(caller), caller->x, &options);
+    int rc = adoption_wait(caller_node(caller), (struct bytes){0}, SKEIN_NEVER);
+    return rc < 0 ? rc : skein_node_stream_feed(caller_node(caller), caller->x, &options);
 }
 
 int
@@ -68,6 +69,8 @@ skein_rows_follow(struct skein_caller *caller, const struct skein_typed_table *t
     USAGE_REQUIRE(out_feed || caller->x, "%s_stream needs a caller with `x`", table->name);
     struct wire_writer key = {0};
     int rc = key_put_row(&key, caller->machine, table, prefix, part_count) ? 0 : -SKEIN_EINVALID;
+    if (rc == 0 && out_feed)
+        rc = adoption_wait(caller_node(caller), (struct bytes){0}, deadline_ns);
     if (rc == 0 && out_feed)
         rc = skein_feed_open(out_feed, caller_node(caller), key.data, key.count, cursor,
                              deadline_ns);

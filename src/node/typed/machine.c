@@ -12,7 +12,6 @@
 
 #include "base/mem.h"
 #include "obs/log.h"
-#include "skein/process.h"
 
 static const char timer_command[] = {'t', 'i', 'm', 'e', 'r'};
 
@@ -151,11 +150,16 @@ log_failure(const struct step *step, const char *function)
             step->failure.text);
 }
 
-static void
-apply(void *table, const struct skein_command *command, struct skein_reply *out)
+bool
+typed_is_timer(const void *command, size_t count)
 {
-    if (command->count != sizeof(timer_command) ||
-        memcmp(command->data, timer_command, sizeof(timer_command)) != 0) {
+    return count == sizeof(timer_command) && memcmp(command, timer_command, count) == 0;
+}
+
+void
+typed_apply(void *table, const struct skein_command *command, struct skein_reply *out)
+{
+    if (!typed_is_timer(command->data, command->count)) {
         run_request(table, command, out, true);
         return;
     }
@@ -171,14 +175,14 @@ apply(void *table, const struct skein_command *command, struct skein_reply *out)
     step_end(&step);
 }
 
-static void
-query(void *table, const struct skein_command *command, struct skein_reply *out)
+void
+typed_query(void *table, const struct skein_command *command, struct skein_reply *out)
 {
     run_request(table, command, out, false);
 }
 
-static uint64_t
-next_timer_ms(void *table)
+uint64_t
+typed_next_timer_ms(void *table)
 {
     struct step step;
     step_begin(&step, table, 0, false);
@@ -191,36 +195,35 @@ next_timer_ms(void *table)
     return due_ms;
 }
 
-/* A step cannot be skipped, so the replica halts until a corrected version runs it. */
-static void
-migrate(void *table, uint16_t edition, const struct skein_command *command,
-        struct skein_reply *next)
+void
+typed_migrate(void *table, uint16_t edition, const struct skein_command *command,
+              struct skein_reply *next)
 {
     struct step step;
     struct migration migration = {.command = command, .next = next};
     step_begin(&step, table, command->time_ms, true);
     step.migration = &migration;
     step.machine->migrate(&step.user, edition);
-    if (step.failure.code != 0) {
-        char text[SKEIN_WHY_BYTES_MAX];
-        snprintf(text, sizeof(text), "migrate has failed: %.400s; run a corrected version",
-                 step.failure.text);
-        skein_crash(text);
-    }
     mem_free(migration.keys);
-    step_end(&step);
+    step_end_migration(&step, "migrate");
 }
 
 /* ---- the node's options ---- */
+
+void
+typed_set_timer(struct skein_machine_extras *extras, uint64_t (*next_timer_ms)(void *table))
+{
+    extras->next_timer_ms = next_timer_ms;
+    extras->timer_command = next_timer_ms ? timer_command : NULL;
+    extras->timer_command_bytes = next_timer_ms ? sizeof(timer_command) : 0;
+}
 
 static void
 set_extras(struct skein_machine_extras *extras, const struct skein_typed_machine *machine)
 {
     extras->routing_key = machine->routed_by ? skein_key_of_row : NULL;
-    extras->migrate = machine->migrate ? migrate : NULL;
-    extras->next_timer_ms = machine->on_timer ? next_timer_ms : NULL;
-    extras->timer_command = machine->on_timer ? timer_command : NULL;
-    extras->timer_command_bytes = machine->on_timer ? sizeof(timer_command) : 0;
+    extras->migrate = machine->migrate ? typed_migrate : NULL;
+    typed_set_timer(extras, machine->on_timer ? typed_next_timer_ms : NULL);
     extras->feed_rows = machine->feed_rows ? machine->feed_rows->name : NULL;
     if ((machine->record || machine->feed_rows) && extras->feed_edition == 0)
         extras->feed_edition = 1;
@@ -232,11 +235,13 @@ skein_typed_init(struct skein_typed_setup *setup, const struct skein_typed_machi
 {
     USAGE_NOT_NULL(setup);
     USAGE_NOT_NULL(machine);
-    *setup = (struct skein_typed_setup){
-        .ops = {.name = machine->name, .apply = apply, .query = query, .edition = machine->edition},
-        .extras = SKEIN_MACHINE_EXTRAS_INIT,
-        .http = SKEIN_HTTP_SERVER_OPTIONS_INIT,
-        .arena = {.bytes_max = SIZE_MAX}};
+    *setup = (struct skein_typed_setup){.ops = {.name = machine->name,
+                                                .apply = typed_apply,
+                                                .query = typed_query,
+                                                .edition = machine->edition},
+                                        .extras = SKEIN_MACHINE_EXTRAS_INIT,
+                                        .http = SKEIN_HTTP_SERVER_OPTIONS_INIT,
+                                        .arena = {.bytes_max = SIZE_MAX}};
     if (options)
         setup->options = *options;
     if (setup->options.extras)
@@ -253,7 +258,11 @@ skein_typed_init(struct skein_typed_setup *setup, const struct skein_typed_machi
 
     struct wire_writer schema = {0};
     int rc = typed_describe(machine, &schema, out_why);
-    if (rc == 0)
+    if (rc == 0 && machine->untyped)
+        rc = adoption_init(setup, machine, out_why);
+    if (rc < 0)
+        skein_arena_deinit(&setup->arena);
+    else
         setup->extras.schema =
             memcpy(skein_arena_alloc(&setup->arena, schema.count), schema.data, schema.count);
     wire_writer_deinit(&schema);

@@ -12,6 +12,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/hash/hash_slot.h"
 #include "base/mem.h"
 #include "replica/api/adapter.h"
 #include "skein/feed.h"
@@ -22,7 +23,7 @@ void
 step_begin(struct step *step, void *table, uint64_t now_ms, bool writes)
 {
     *step = (struct step){.user = {.now_ms = now_ms, .arena = &step->arena},
-                          .machine = adapter_running_config(),
+                          .machine = adapter_running()->adapter->config,
                           .table = table,
                           .writes = writes,
                           .arena = {.bytes_max = SIZE_MAX}};
@@ -33,6 +34,19 @@ step_end(struct step *step)
 {
     skein_arena_deinit(&step->arena);
     wire_writer_deinit(&step->key);
+}
+
+/* A step cannot be skipped, so the replica halts until a corrected version runs it. */
+void
+step_end_migration(struct step *step, const char *function)
+{
+    if (step->failure.code != 0) {
+        char text[SKEIN_WHY_BYTES_MAX];
+        snprintf(text, sizeof(text), "%s has failed: %.400s; run a corrected version", function,
+                 step->failure.text);
+        skein_crash(text);
+    }
+    step_end(step);
 }
 
 struct skein_bytes
@@ -144,6 +158,12 @@ set_key(struct step *step, const struct skein_typed_table *table, const void *ke
     step->key.count = 0;
     if (!key_put_row(&step->key, step->machine, table, key, count))
         step_fail(step, -SKEIN_EINVALID, "a key has a char array without a NUL");
+    if (step->slot_end > 0 && count == SIZE_MAX) {
+        const void *routing;
+        size_t bytes = skein_key_of_row(step->key.data, step->key.count, &routing);
+        if (hash_slot(routing, bytes) + 1 != step->slot_end)
+            step_fail(step, -SKEIN_EINVALID, "a row has another routing key than the untyped one");
+    }
     return step->failure.code == 0;
 }
 
@@ -273,6 +293,39 @@ skein_rows_next(struct skein_step *user, const struct skein_typed_table *table, 
         type_clear(table->value(), out_value);
     }
     return is_found;
+}
+
+size_t
+skein_rows_page(struct skein_step *user, const struct skein_typed_table *table, const void *prefix,
+                size_t part_count, const void *after, size_t limit, void *out_values)
+{
+    struct step *step = step_of(user);
+    USAGE_NOT_NULL(out_values);
+    const size_t bytes = table->value()->bytes;
+    struct skein_bytes key, value, from = {0};
+    if (after)
+        from = skein_rows_after(user, table, after);
+    bool goes_on = set_key(step, table, prefix, part_count);
+    if (precedes(from, skein_bytes_static(step->key.data, step->key.count)))
+        from = skein_bytes_static(step->key.data, step->key.count);
+    struct skein_table_cursor *cursor = skein_table_cursor_open(step->table, from.data, from.count);
+    char *values = NULL;
+    size_t count = 0;
+    /* The array grows, because @limit may be far above the number of rows. */
+    for (size_t capacity = 0; goes_on && count < limit; count++) {
+        if (!has_succeeded(step, skein_table_cursor_next(cursor, &key, &value)) ||
+            !begins_with_key(step, key))
+            break;
+        if (count == capacity) {
+            capacity = limit / 4 < count + 4 ? limit : 4 * (count + 4);
+            char *larger = skein_arena_alloc(&step->arena, capacity * bytes);
+            values = count > 0 ? memcpy(larger, values, count * bytes) : larger;
+        }
+        goes_on = read_value(step, table, value, values + count * bytes);
+    }
+    skein_table_cursor_close(cursor);
+    memcpy(out_values, &values, sizeof(values));
+    return step->failure.code == 0 ? count : 0;
 }
 
 static void

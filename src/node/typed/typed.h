@@ -26,6 +26,18 @@ handler_name(const struct skein_typed_handler *handler)
     return handler->name ? handler->name : handler->type()->name;
 }
 
+/* ---- adoption.c ---- */
+
+/* adoption_init - change the finished @setup of a machine that has `untyped`.
+ * **Returns** 0; -SKEIN_EINVALID. */
+int adoption_init(struct skein_typed_setup *setup, const struct skein_typed_machine *machine,
+                  char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
+
+/* adoption_wait - suspend until the partition of @routing_key has only typed rows.
+ * **Returns** as skein_node_wait_understood. */
+int adoption_wait(struct skein_node *node, struct bytes routing_key,
+                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* ---- call.c ---- */
 
 struct skein_node *caller_node(const struct skein_caller *caller);
@@ -60,6 +72,20 @@ bool key_put_row(struct wire_writer *out, const struct skein_typed_machine *mach
 int key_read_row(struct skein_bytes row_key, const struct skein_type *type, void *out_value,
                  struct skein_arena *arena) SKEIN_MUST_CHECK;
 
+/* ---- machine.c ---- */
+
+/* The callbacks of skein_machine_ops and skein_machine_extras. */
+void typed_apply(void *table, const struct skein_command *command, struct skein_reply *out);
+void typed_query(void *table, const struct skein_command *command, struct skein_reply *out);
+uint64_t typed_next_timer_ms(void *table);
+void typed_migrate(void *table, uint16_t edition, const struct skein_command *command,
+                   struct skein_reply *next);
+
+bool typed_is_timer(const void *command, size_t count);
+
+/* typed_set_timer - give @extras the timer's command, or no timer if @next_timer_ms is NULL. */
+void typed_set_timer(struct skein_machine_extras *extras, uint64_t (*next_timer_ms)(void *table));
+
 /* ---- schema.c ---- */
 
 /* typed_describe - check @machine, and write its schema, with a NUL.
@@ -79,6 +105,7 @@ struct step {
     struct refusal reason;  /* of skein_step_refuse */
     struct refusal failure; /* the first invalid change, if `code` is not 0 */
     struct migration *migration;
+    uint32_t slot_end; /* in `convert`, one more than the hash slot of the untyped row; or 0 */
 };
 
 /* The keys that a step of `migrate` visits, which are listed when they are first needed. */
@@ -93,6 +120,9 @@ struct migration {
 /* step_begin, step_end - surround a call of the running machine on its @table. */
 void step_begin(struct step *step, void *table, uint64_t now_ms, bool writes);
 void step_end(struct step *step);
+
+/* step_end_migration - step_end, which stops the replica if the machine's @function has failed. */
+void step_end_migration(struct step *step, const char *function);
 
 /* step_fail - remember the first failure, which every replica meets alike. */
 void step_fail(struct step *step, int code, const char *text);

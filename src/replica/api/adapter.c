@@ -117,11 +117,11 @@ static _Thread_local const struct bytes *applying;
  * this thread, or NULL. */
 static _Thread_local struct adapted *running;
 
-void *
-adapter_running_config(void)
+struct adapted *
+adapter_running(void)
 {
     skein_assert(running);
-    return running->adapter->config;
+    return running;
 }
 
 uint16_t
@@ -247,9 +247,11 @@ set_alarm(void *machine, struct skein_waitq *alarm)
 static void
 put_timer_command(struct log_timer *timer, struct wire_writer *out)
 {
-    const struct adapter *adapter = ((struct adapted *)replica_machine(timer->replica))->adapter;
-    wire_put_raw(out, adapter->command_prefix.data, adapter->command_prefix.count);
-    wire_put_raw(out, adapter->extras.timer_command, adapter->extras.timer_command_bytes);
+    const struct adapted *adapted = replica_machine(timer->replica);
+    const struct skein_machine_extras *extras = adapter_extras_in_force(adapted);
+    wire_put_raw(out, adapted->adapter->command_prefix.data,
+                 adapted->adapter->command_prefix.count);
+    wire_put_raw(out, extras->timer_command, extras->timer_command_bytes);
 }
 
 static const struct log_timer_ops timer_ops = {timer_fires_ms, set_alarm, put_timer_command,

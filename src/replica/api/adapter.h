@@ -122,8 +122,8 @@ const char *adapter_objection(const struct skein_machine_ops *ops,
 /* adapter_init - for a machine without objection. @adapter must outlive its machines. */
 void adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                   const struct skein_machine_extras *extras, void *config);
-/* adapter_running_config - the config of the machine whose callback runs on this thread. */
-void *adapter_running_config(void);
+/* adapter_running - the machine whose callback runs on this thread. */
+struct adapted *adapter_running(void);
 /* adapter_choose_storage - make `ops` durable if the machine wants that. Call it once the user's
  * config is complete, and not for a witness. */
 void adapter_choose_storage(struct adapter *adapter);
@@ -177,6 +177,34 @@ uint64_t adapter_cluster_id(const struct adapted *adapted);
 
 /* adapter_migrate - as in struct replica_upgrade_ops. */
 void adapter_migrate(void *machine, const struct replica_command *step, struct wire_writer *next);
+
+/* ---- adapter_adoption.c ---- */
+
+typedef size_t adapter_key_fn(const void *data, size_t count, const void **out_key);
+
+/* The extras' `adoption`: the untyped table that a typed machine was in its earlier editions. */
+struct adoption {
+    uint16_t edition; /* the first typed one */
+    struct skein_machine_ops ops;
+    struct skein_machine_extras extras;
+    adapter_key_fn *key_of;
+    bool (*is_typed_row)(const void *config, struct bytes key);
+    bool (*is_typed_request)(const void *config, struct bytes request);
+    _Atomic bool has_begun; /* this node has seen that edition in force */
+};
+
+/* adapter_is_untyped - whether the machine has an adoption, whose edition is not in force yet. */
+bool adapter_is_untyped(const struct adapted *adapted);
+/* adapter_extras_in_force - the extras that describe the timer's command and the rows now. */
+const struct skein_machine_extras *adapter_extras_in_force(const struct adapted *adapted);
+/* adapter_serving_edition - adapter_edition, but the last untyped one during the conversion. */
+uint16_t adapter_serving_edition(const struct adapted *adapted);
+/* adapter_key_of - the `key_of` for @request, which is the options' @own unless that is untyped.
+ * @adapted is NULL on the caller's side. */
+adapter_key_fn *adapter_key_of(const struct adapter *adapter, const struct adapted *adapted,
+                               adapter_key_fn *own, struct bytes request);
+/* adapter_routing_key - likewise the `routing_key` for a row. */
+adapter_key_fn *adapter_routing_key(const struct adapter *adapter, struct bytes row_key);
 
 /* ---- adapter_story.c, only if story_is_on ---- */
 
@@ -248,7 +276,8 @@ enum undo_cause {
     UNDO_SHORTAGE,
     UNDO_FOREIGN_READ,
     UNDO_WANTED,
-    UNDO_LOCKED_ROW /* the trial has changed a row that another transaction has locked */
+    UNDO_LOCKED_ROW, /* the trial has changed a row that another transaction has locked */
+    UNDO_UNCONVERTED
 };
 
 /* adapter_has_undo - whether the machine is a table, and its edition reports causes to callers. */
@@ -276,8 +305,9 @@ int adapter_take_placed_reply(const struct adapter *adapter, struct bytes *reply
 /* adapter_mark_answer - add the verdict of @guard to a query's reply, which begins at @reply_at. */
 void adapter_mark_answer(const struct table_guard *guard, struct wire_writer *out, size_t reply_at);
 /* adapter_take_answer - turn a query's @reply into what the machine has put.
- * **Returns** false if the query has looked up an entry that another partition may own. */
-bool adapter_take_answer(const struct adapter *adapter, struct bytes *reply);
+ * **Returns** UNDO_NONE; UNDO_UNCONVERTED; UNDO_FOREIGN_READ if the query has looked up an entry
+ * that another partition may own. */
+enum undo_cause adapter_take_answer(const struct adapter *adapter, struct bytes *reply);
 
 /* adapter_try - in a @query, apply @commands, each with a u32 length, and undo them all. @aim
  * prepares @guard for each, and may be NULL. **Returns** why they could not have been kept. */

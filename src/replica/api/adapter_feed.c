@@ -41,9 +41,9 @@ stage(struct adapted *adapted, uint8_t kind, struct bytes key, struct bytes valu
 static bool
 is_emitted_row(const struct adapted *adapted, struct bytes key)
 {
-    const char *prefix = adapted->adapter->extras.feed_rows;
+    const char *prefix = adapter_extras_in_force(adapted)->feed_rows;
     /* A typed machine names a table, and a NUL ends that name in the keys of its rows. */
-    size_t count = strlen(prefix) + (adapted->adapter->extras.schema && prefix[0]);
+    size_t count = strlen(prefix) + (adapter_extras_in_force(adapted)->schema && prefix[0]);
     return key.count >= count && memcmp(key.data, prefix, count) == 0;
 }
 
@@ -51,7 +51,7 @@ static void
 stage_clear(struct adapted *adapted)
 {
     struct table *table = ((struct skein_table *)adapted->user)->inner;
-    const char *prefix = adapted->adapter->extras.feed_rows;
+    const char *prefix = adapter_extras_in_force(adapted)->feed_rows;
     struct table_cursor *cursor = table->ops->cursor_open(table, NULL, prefix, strlen(prefix));
     struct bytes key, value;
     int rc;
@@ -88,7 +88,7 @@ adapter_feed_begin(struct adapted *adapted, struct table_guard *guard)
     struct feed_log *log = adapted->replica ? replica_feed(adapted->replica) : NULL;
     if (log && log->is_on) {
         adapted->emission.log = log;
-        guard->before_change = adapted->adapter->extras.feed_rows ? before_change : NULL;
+        guard->before_change = adapter_extras_in_force(adapted)->feed_rows ? before_change : NULL;
         guard->observer = adapted;
     } else if (log && adapted->replica->raft && adapted->failure == 0 &&
                adapter_edition(adapted) >= adapted->adapter->extras.feed_edition) {

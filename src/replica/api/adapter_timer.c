@@ -21,7 +21,7 @@
 bool
 adapter_is_timer(const struct adapted *adapted, struct bytes command)
 {
-    const struct skein_machine_extras *extras = &adapted->adapter->extras;
+    const struct skein_machine_extras *extras = adapter_extras_in_force(adapted);
     return command.count > 0 && command.count == extras->timer_command_bytes &&
            memcmp(command.data, extras->timer_command, command.count) == 0;
 }

@@ -26,8 +26,9 @@ bool
 adapter_has_undo(const struct adapted *adapted)
 {
     /* No release before that edition could run a machine with a schema. */
-    return adapted->adapter->is_table && (!adapted->replica || adapted->adapter->extras.schema ||
-                                          adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
+    return adapted->adapter->is_table &&
+           (!adapted->replica || adapter_extras_in_force(adapted)->schema ||
+            adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
 }
 
 void
@@ -40,6 +41,8 @@ adapter_undo_begin(struct adapted *adapted, struct table_guard *guard)
 enum undo_cause
 adapter_undo_cause(const struct table_guard *guard)
 {
+    if (guard->is_unconverted)
+        return UNDO_UNCONVERTED;
     if (guard->refused)
         return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
     if (guard->has_read_foreign)
@@ -123,13 +126,16 @@ adapter_was_undone(struct bytes reply)
 void
 adapter_mark_answer(const struct table_guard *guard, struct wire_writer *out, size_t reply_at)
 {
-    put_head(out, reply_at, guard->has_read_foreign ? UNDO_FOREIGN_READ : UNDO_NONE);
+    if (guard->is_unconverted)
+        put_head(out, reply_at, UNDO_UNCONVERTED);
+    else
+        put_head(out, reply_at, guard->has_read_foreign ? UNDO_FOREIGN_READ : UNDO_NONE);
 }
 
-bool
+enum undo_cause
 adapter_take_answer(const struct adapter *adapter, struct bytes *reply)
 {
-    return !adapter->extras.routing_key || take_head(reply) == UNDO_NONE;
+    return adapter->extras.routing_key || adapter->extras.adoption ? take_head(reply) : UNDO_NONE;
 }
 
 int
@@ -154,6 +160,10 @@ adapter_undo_error(enum undo_cause cause)
         return -SKEIN_EREFUSED;
     case UNDO_LOCKED_ROW:
         return -SKEIN_EAGAIN;
+    case UNDO_UNCONVERTED:
+        return failure_record(-SKEIN_EFORMAT, FAILURE_TEMPORARY,
+                              "the request had no effect, because the service is changing from "
+                              "an untyped table to typed ones");
     case UNDO_FORBIDDEN:
         break;
     }

@@ -31,11 +31,18 @@ migration_is_paused(void)
     return prolonged_is_paused && *prolonged_is_paused;
 }
 
+uint32_t
+migration_pending_edition(const struct replica *replica)
+{
+    if (!replica->host->options.machine_ops->upgrade || replica->load)
+        return 0;
+    return fence_record_get(replica->sessions->table, FENCE_MIGRATION_KEY, NULL);
+}
+
 bool
 migration_is_pending(const struct replica *replica)
 {
-    return replica->host->options.machine_ops->upgrade && !replica->load &&
-           fence_record_get(replica->sessions->table, FENCE_MIGRATION_KEY, NULL) != 0;
+    return migration_pending_edition(replica) != 0;
 }
 
 static void

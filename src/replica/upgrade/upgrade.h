@@ -26,6 +26,8 @@ struct replica;
 
 /* migration_is_pending - whether steps remain. It is false while a snapshot is being loaded. */
 bool migration_is_pending(const struct replica *replica);
+/* migration_pending_edition - the edition to which those steps belong, or 0. */
+uint32_t migration_pending_edition(const struct replica *replica);
 
 /* migration_step - run the next step of the migration, if there is one. Call it after applying
  * @entry, which sets the edition. @before is the state machine's edition before that entry. */

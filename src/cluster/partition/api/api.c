@@ -75,10 +75,18 @@ unwrap_any(struct bytes command, bool writes, struct bytes *out_command)
     return true;
 }
 
+size_t
+partition_key_of(const struct adapted *adapted, struct bytes command, const void **out_key)
+{
+    adapter_key_fn *own = partition_api_options_of(adapted)->key_of;
+    return adapter_key_of(adapted->adapter, adapted, own, command)(command.data, command.count,
+                                                                   out_key);
+}
+
 bool
 partition_is_timer(const struct adapted *adapted, struct bytes command)
 {
-    const struct skein_machine_extras *extras = &adapted->adapter->extras;
+    const struct skein_machine_extras *extras = adapter_extras_in_force(adapted);
     return extras->timer_command && command.count == extras->timer_command_bytes &&
            memcmp(command.data, extras->timer_command, command.count) == 0;
 }
@@ -121,7 +129,7 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
         partition_table_query(machine, &own, reply);
         adapter_put_place(machine, reply);
     } else if (command->data.count == 1 && command->data.data[0] == COMMAND_EDITION) {
-        wire_put_u16(reply, adapter_edition(machine));
+        wire_put_u16(reply, adapter_serving_edition(machine));
         wire_put_u8(reply, adapter_is_migrating(machine));
     } else if (has_kind(command->data, COMMAND_TRY)) {
         partition_table_try(machine, command, reply);
@@ -149,7 +157,7 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
         return txn_locks_blocker(locks, TXN_ALL, true);
     if (!unwrap_any(command, writes, &command))
         return 0;
-    size_t key_bytes = partition_api_options_of(machine)->key_of(command.data, command.count, &key);
+    size_t key_bytes = partition_key_of(adapted, command, &key);
     if (!key || (has_scopes && writes && partition_is_timer(adapted, command)))
         return txn_locks_blocker(locks, TXN_ALL, writes);
     /* With key ranges, and in the logs of release 0.8.0, a lock covers only its key. */
@@ -171,7 +179,7 @@ machine_is_keyless(void *machine, struct bytes command, bool writes)
         return true;
     if (!partition_api_options_of(adapted)->key_of)
         return false;
-    (void)partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
+    (void)partition_key_of(adapted, command, &key);
     return !key;
 }
 
@@ -529,8 +537,9 @@ find_keys(const struct skein_partitions *node, const struct skein_partition_requ
     *out_keys = (struct request_keys){.route = {.data = request->key, .count = request->key_bytes}};
     if (!node->options.key_of)
         return;
-    size_t key_bytes =
-        CALLBACK(node->options.key_of(request->command, request->command_bytes, &key));
+    adapter_key_fn *key_of = adapter_key_of(&node->handle.adapter, NULL, node->options.key_of,
+                                            bytes_borrow(request->command, request->command_bytes));
+    size_t key_bytes = CALLBACK(key_of(request->command, request->command_bytes, &key));
     if (key)
         out_keys->own = bytes_borrow(key, key_bytes);
     if (key && request->key_bytes == 0)
@@ -661,9 +670,9 @@ partition_api_placed_request(struct skein_partitions *node,
     if (rc == 0 && request->write)
         rc = adapter_take_placed_reply(&node->handle.adapter, &call.reply,
                                        out_place ? out_place : &(struct feed_place){0});
-    else if (rc == 0 && !adapter_take_answer(&node->handle.adapter, &call.reply))
-        rc = adapter_undo_error(UNDO_FOREIGN_READ);
     else if (rc == 0)
+        rc = adapter_undo_error(adapter_take_answer(&node->handle.adapter, &call.reply));
+    if (rc == 0 && !request->write)
         rc = check_read(node, &keys);
     if (node->observe)
         node->observe(node->observer_arg, request->write, began_ns, rc);
@@ -723,15 +732,17 @@ struct visitor {
     void (*visit)(void *arg, const void *reply, size_t reply_bytes);
     void *arg;
     const struct adapter *adapter;
+    bool is_unconverted;
 };
 
 static void
 visit_reply(void *arg, struct bytes reply)
 {
-    const struct visitor *visitor = arg;
+    struct visitor *visitor = arg;
     /* Every partition is asked, so the query may look up any entry. */
-    (void)adapter_take_answer(visitor->adapter, &reply);
-    CALLBACK(visitor->visit(visitor->arg, reply.data, reply.count));
+    visitor->is_unconverted |= adapter_take_answer(visitor->adapter, &reply) == UNDO_UNCONVERTED;
+    if (!visitor->is_unconverted)
+        CALLBACK(visitor->visit(visitor->arg, reply.data, reply.count));
 }
 
 int
@@ -740,13 +751,16 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
                           void *arg, uint64_t deadline_ns)
 {
     OBJECT_CHECK(node);
+    struct visitor visitor = {visit, arg, &node->handle.adapter};
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = partition_api_wrap(command, count)};
     int rc = partition_api_pass(node, NULL, deadline_ns);
     if (rc == 0)
-        rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply,
-                                 &(struct visitor){visit, arg, &node->handle.adapter}, deadline_ns);
+        rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply, &visitor,
+                                 deadline_ns);
     bytes_unref(&call.command);
+    if (rc == 0 && visitor.is_unconverted)
+        return adapter_undo_error(UNDO_UNCONVERTED);
     return api_note_outage(rc);
 }
 
@@ -754,7 +768,7 @@ struct placed_visitor {
     void (*visit)(void *arg, struct bytes reply, const struct feed_place *place);
     void *arg;
     const struct adapter *adapter;
-    bool lacks_feed;
+    bool lacks_edition; /* that of the feed, or that of the query */
 };
 
 static void
@@ -762,11 +776,10 @@ visit_placed_reply(void *arg, struct bytes reply)
 {
     struct placed_visitor *visitor = arg;
     struct feed_place place;
-    visitor->lacks_feed |= !adapter_take_place(&reply, &place);
-    if (visitor->lacks_feed)
-        return;
-    (void)adapter_take_answer(visitor->adapter, &reply);
-    visitor->visit(visitor->arg, reply, &place);
+    visitor->lacks_edition |= !adapter_take_place(&reply, &place);
+    visitor->lacks_edition |= adapter_take_answer(visitor->adapter, &reply) == UNDO_UNCONVERTED;
+    if (!visitor->lacks_edition)
+        visitor->visit(visitor->arg, reply, &place);
 }
 
 int
@@ -783,7 +796,7 @@ partition_api_placed_read_all(struct skein_partitions *node, struct bytes query,
         rc = partition_route_all(partition_host_shard(node->host), &call, visit_placed_reply,
                                  &visitor, deadline_ns);
     bytes_unref(&call.command);
-    return rc == 0 && visitor.lacks_feed ? -SKEIN_EFORMAT : api_note_outage(rc);
+    return rc == 0 && visitor.lacks_edition ? -SKEIN_EFORMAT : api_note_outage(rc);
 }
 
 static void

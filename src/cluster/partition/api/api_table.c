@@ -17,7 +17,7 @@ struct bytes
 partition_table_routing_key(const struct adapter *adapter, struct bytes row_key)
 {
     const void *key = NULL;
-    size_t key_bytes = adapter->extras.routing_key(row_key.data, row_key.count, &key);
+    size_t key_bytes = adapter_routing_key(adapter, row_key)(row_key.data, row_key.count, &key);
     return key ? bytes_borrow(key, key_bytes) : bytes_borrow("", 0);
 }
 
@@ -82,7 +82,7 @@ aim(struct adapted *adapted, struct bytes command, struct table_guard *guard)
     const void *key = NULL;
     if (!adapted->adapter->extras.routing_key)
         return;
-    size_t key_bytes = partition_api_options_of(adapted)->key_of(command.data, command.count, &key);
+    size_t key_bytes = partition_key_of(adapted, command, &key);
     rule->is_keyed = key && !partition_is_timer(adapted, command);
     rule->adapted = adapted;
     rule->key = key ? bytes_borrow(key, key_bytes) : (struct bytes){0};
@@ -157,7 +157,8 @@ partition_table_query(struct adapted *adapted, const struct replica_command *que
             answer = bytes_borrow(reply->data + reply_at, reply->count - reply_at);
         rule.guard.has_read_foreign = needs_other_slots(adapted, query, &rule.guard, answer);
     }
-    if (adapted->adapter->extras.routing_key && adapter_has_undo(adapted))
+    if (rule.guard.is_unconverted ||
+        (adapted->adapter->extras.routing_key && adapter_has_undo(adapted)))
         adapter_mark_answer(&rule.guard, reply, reply_at);
 }
 

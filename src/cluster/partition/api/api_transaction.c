@@ -91,13 +91,21 @@ partition_scope_hash(const struct adapter *adapter, const void *key, size_t coun
     return txn_key_hash(name, sizeof name);
 }
 
+static size_t
+key_of(const struct skein_transaction *transaction, struct bytes command, const void **out_key)
+{
+    adapter_key_fn *fn =
+        adapter_key_of(transaction->adapter, NULL, transaction->options->key_of, command);
+    return CALLBACK(fn(command.data, command.count, out_key));
+}
+
 /* Adds the locks of a command's key, and returns its partition. NULL if the attempt has failed. */
 static struct txn_part *
 want(struct skein_transaction *transaction, struct bytes command, bool is_exclusive)
 {
     const struct partition_map *map = transaction->map;
     const void *key = NULL;
-    size_t key_bytes = CALLBACK(transaction->options->key_of(command.data, command.count, &key));
+    size_t key_bytes = key_of(transaction, command, &key);
     if (fail(transaction, key ? 0 : -SKEIN_EINVALID) < 0)
         return NULL;
     struct partition_bound at =
@@ -157,8 +165,9 @@ skein_transaction_read(struct skein_transaction *transaction, const void *query,
         count_bytes(transaction, answer.count) < 0)
         return fail(transaction, 0);
     check->reply = bytes_copy(answer.data, answer.count);
-    if (!adapter_take_answer(transaction->adapter, &answer))
-        return fail(transaction, adapter_undo_error(UNDO_FOREIGN_READ));
+    enum undo_cause cause = adapter_take_answer(transaction->adapter, &answer);
+    if (cause != UNDO_NONE)
+        return fail(transaction, adapter_undo_error(cause));
     if (answer.count > 0 && capacity > 0)
         memcpy(reply, answer.data, answer.count < capacity ? answer.count : capacity);
     return (ssize_t)answer.count;
@@ -203,7 +212,7 @@ static int
 add_write(struct skein_transaction *transaction, struct txn_part *part, struct bytes command)
 {
     const void *key = NULL;
-    size_t key_bytes = CALLBACK(transaction->options->key_of(command.data, command.count, &key));
+    size_t key_bytes = key_of(transaction, command, &key);
     bool is_short =
         partition_api_is_short(transaction->node, bytes_borrow(key, key_bytes), command);
     if (is_short && !transaction->adapter->is_table)

@@ -37,6 +37,8 @@ enum command_kind {
 /* ---- api.c ---- */
 
 const struct skein_partitions_options *partition_api_options_of(const struct adapted *adapted);
+/* partition_key_of - call the machine's `key_of`, which must exist. */
+size_t partition_key_of(const struct adapted *adapted, struct bytes command, const void **out_key);
 /* partition_is_timer - a timer may change anything, whatever `key_of` makes of its command. */
 bool partition_is_timer(const struct adapted *adapted, struct bytes command);
 const struct adapter *partition_api_adapter(const struct skein_partitions *node);
