@@ -25,8 +25,8 @@
 
 #pragma GCC diagnostic push
 #pragma GCC diagnostic ignored "-Wshadow"
-#include "skein/node.h"
 #include "skein/token.h"
+#include "skein/typed.h"
 #pragma GCC diagnostic pop
 
 namespace skein {
@@ -51,6 +51,20 @@ namespace detail {
 template <class T, class = void> inline constexpr uint16_t edition_of = 1;
 template <class T>
 inline constexpr uint16_t edition_of<T, std::void_t<decltype(T::skein_edition)>> = T::skein_edition;
+
+// Returns the reply, which the caller must release.
+inline skein_bytes send(const skein_caller &caller, skein_typed_request request,
+                        const std::string &text, std::string *out_cursor)
+{
+    request.text = skein_bytes_static(text.data(), text.size());
+    check(skein_typed_submit(&caller, &request, SKEIN_NEVER));
+    owned_bytes reply, cursor;
+    reply.bytes = request.reply;
+    cursor.bytes = request.cursor;
+    if (out_cursor)
+        *out_cursor = reinterpret_cast<const char *>(cursor.bytes.data);
+    return std::exchange(reply.bytes, {});
+}
 
 // How the feed of a machine is read. A follower may be older than the node that has emitted.
 template <class Machine, bool = callbacks<Machine>::has_rows> struct feed_codec {
@@ -86,10 +100,7 @@ template <class Machine> struct feed_codec<Machine, true> {
         const item row = read(record);
         json_text text;
         skein_json_object(&text.out, nullptr);
-        skein_json_array(&text.out, "key");
-        std::apply([&](const auto &...part) { (write_json(&text.out, nullptr, part), ...); },
-                   typename rows::codec::parts(row.key));
-        skein_json_end(&text.out);
+        skein_json_key(&text.out, "key", record.key);
         if (row.is_removed)
             write_json(&text.out, "removed", true);
         else
@@ -175,11 +186,11 @@ public:
     {
         static_assert(detail::is_among<Command, typename Machine::commands>,
                       "the type is not among the machine's commands");
-        skein_partition_request request{};
-        request.write = true;
-        request.session = session;
-        request.sequence = sequence;
-        return submit<detail::reply_of<Machine, Command>>(command, request, options.out_cursor);
+        skein_caller caller = caller_for(options);
+        caller.session = session;
+        caller.sequence = sequence;
+        using Reply = detail::reply_of<Machine, Command>;
+        return submit<Reply>(caller, command, true, options.out_cursor);
     }
 
     // Returns what `query` has returned.
@@ -187,10 +198,8 @@ public:
     {
         static_assert(detail::is_among<Query, typename Machine::queries>,
                       "the type is not among the machine's queries");
-        skein_partition_request request{};
-        request.level = options.level;
-        request.stale_ns = options.stale_ns;
-        return submit<detail::answer_of<Machine, Query>>(query, request, options.out_cursor);
+        return submit<detail::answer_of<Machine, Query>>(caller_for(options), query, false,
+                                                         options.out_cursor);
     }
 
     // Returns a std::vector with the answer of each partition. A follower that begins at the cursor
@@ -200,9 +209,17 @@ public:
     {
         static_assert(detail::is_among<Query, typename Machine::queries>,
                       "the type is not among the machine's queries");
+        std::vector<std::string> replies;
+        skein_typed_request request{};
+        request.edition = detail::edition_of<Query>;
+        request.arg = &replies;
+        request.visit = [](void *arg, const void *reply, size_t count) noexcept {
+            static_cast<decltype(replies) *>(arg)->emplace_back(static_cast<const char *>(reply),
+                                                                count);
+        };
+        detail::send(caller_for({out_cursor}), request, encode(query), out_cursor);
         std::vector<detail::answer_of<Machine, Query>> answers;
-        for (const std::string &text :
-             ask_all(encode(query), detail::edition_of<Query>, out_cursor))
+        for (const std::string &text : replies)
             answers.push_back(detail::read_reply<detail::answer_of<Machine, Query>>(text));
         return answers;
     }
@@ -231,8 +248,8 @@ public:
         static_assert(detail::callbacks<Machine>::is_routed, "transactions need a routing_key");
         std::exception_ptr thrown;
         int thrown_code = 0;
-        auto run = [&](skein_transaction *object) noexcept {
-            node_transaction<Machine> attempt(*this, object);
+        auto run = [&](const skein_caller *within) noexcept {
+            node_transaction<Machine> attempt(*within);
             try {
                 body(attempt);
                 return thrown_code = 0;
@@ -244,15 +261,13 @@ public:
                 return thrown_code = -SKEIN_EREFUSED;
             }
         };
-        auto call = [](skein_transaction *object, void *arg) {
-            return (*static_cast<decltype(run) *>(arg))(object);
+        auto call = [](skein_caller *within, void *arg) {
+            return (*static_cast<decltype(run) *>(arg))(within);
         };
-        skein_partitions *all = skein_node_partitions(node_);
-        if (deadline_ns == SKEIN_NEVER)
-            deadline_ns = long_deadline();
-        const int rc = session == 0 ? skein_partitions_transact(all, call, &run, deadline_ns)
-                                    : skein_partitions_transact_once(all, session, sequence, call,
-                                                                     &run, deadline_ns);
+        skein_caller caller = caller_for({});
+        caller.session = session;
+        caller.sequence = sequence;
+        const int rc = skein_typed_transact(&caller, call, &run, deadline_ns);
         if (rc < 0 && rc == thrown_code)
             std::rethrow_exception(thrown);
         detail::check(rc);
@@ -316,82 +331,39 @@ public:
 private:
     friend class node_transaction<Machine>;
 
-    static constexpr bool has_feed =
-        detail::callbacks<Machine>::has_records || detail::callbacks<Machine>::has_rows;
-
     template <class Request> static std::string encode(const Request &value)
     {
         const std::string name(detail::name_of<Request>());
         return detail::to_stored(value, detail::zeros::omitted, name.c_str());
     }
 
-    // For the calls that have no limit of their own. It outlasts several elections.
-    uint64_t long_deadline() const
+    skein_caller caller_for(const request_options &options) const
     {
-        return skein_deadline_in(10 * skein_node_peer_timeout_ns(node_));
-    }
-
-    // Points `request` at `key` and `bytes`, and waits until every node would understand it.
-    template <class Request>
-    void prepare(const Request &value, skein_partition_request &request, std::string &key,
-                 std::string &bytes) const
-    {
-        bytes = encode(value);
-        if constexpr (detail::callbacks<Machine>::is_routed) {
-            key = detail::routing_key_of_part(Machine::routing_key(value));
-            bytes = std::to_string(key.size()) + ":" + key + " " + bytes;
-        }
-        request.key = key.data();
-        request.key_bytes = key.size();
-        request.command = bytes.data();
-        request.command_bytes = bytes.size();
-        detail::check(
-            skein_node_wait_understood(node_, &request, detail::edition_of<Request>, SKEIN_NEVER));
+        skein_caller caller{};
+        caller.node = node_;
+        caller.level = options.level;
+        caller.stale_ns = options.stale_ns;
+        caller.wants_cursor = options.out_cursor != nullptr;
+        return caller;
     }
 
     template <class Reply, class Request>
-    Reply submit(const Request &value, skein_partition_request &request,
-                 std::string *out_cursor) const
+    static Reply submit(const skein_caller &caller, const Request &value, bool is_command,
+                        std::string *out_cursor = nullptr)
     {
-        std::string key, bytes;
-        prepare(value, request, key, bytes);
-        detail::owned_bytes reply, cursor;
-        if (!out_cursor) {
-            detail::check(skein_node_request(node_, &request, &reply.bytes, SKEIN_NEVER));
-        } else if constexpr (has_feed) {
-            detail::check(
-                skein_feed_request(node_, &request, &reply.bytes, &cursor.bytes, SKEIN_NEVER));
-            *out_cursor = reinterpret_cast<const char *>(cursor.bytes.data);
+        skein_typed_request request{};
+        request.edition = detail::edition_of<Request>;
+        request.is_command = is_command;
+        detail::owned_bytes reply;
+        if constexpr (detail::callbacks<Machine>::is_routed) {
+            const auto &key = Machine::routing_key(value);
+            const skein_key_part routing = detail::part_of(key, true);
+            request.routing = &routing;
+            reply.bytes = detail::send(caller, request, encode(value), out_cursor);
         } else {
-            throw call_error(-EOPNOTSUPP, "a cursor needs a machine with a feed");
+            reply.bytes = detail::send(caller, request, encode(value), out_cursor);
         }
         return detail::read_reply<Reply>(detail::view_of(reply.bytes));
-    }
-
-    std::vector<std::string> ask_all(const std::string &query, uint16_t edition,
-                                     std::string *out_cursor) const
-    {
-        std::vector<std::string> replies;
-        auto add = [](void *arg, const void *reply, size_t count) noexcept {
-            static_cast<decltype(replies) *>(arg)->emplace_back(static_cast<const char *>(reply),
-                                                                count);
-        };
-        skein_partition_request request{};
-        request.command = query.data();
-        request.command_bytes = query.size();
-        detail::check(skein_node_wait_understood(node_, &request, edition, SKEIN_NEVER));
-        detail::owned_bytes cursor;
-        if (!out_cursor) {
-            detail::check(skein_partitions_read_all(skein_node_partitions(node_), query.data(),
-                                                    query.size(), add, &replies, long_deadline()));
-        } else if constexpr (has_feed) {
-            detail::check(skein_feed_read_all(node_, query.data(), query.size(), add, &replies,
-                                              &cursor.bytes, SKEIN_NEVER));
-            *out_cursor = reinterpret_cast<const char *>(cursor.bytes.data);
-        } else {
-            throw call_error(-EOPNOTSUPP, "a cursor needs a machine with a feed");
-        }
-        return replies;
     }
 
     skein_node *node_;
@@ -405,17 +377,8 @@ public:
     {
         static_assert(detail::is_among<Query, typename Machine::queries>,
                       "the type is not among the machine's queries");
-        skein_partition_request request{};
-        std::string key, bytes, reply;
-        node_.prepare(query, request, key, bytes);
-        for (size_t count = 1024; count > reply.size();) {
-            reply.resize(count);
-            const ssize_t rc =
-                skein_transaction_read(object_, bytes.data(), bytes.size(), reply.data(), count);
-            count = static_cast<size_t>(rc < 0 ? detail::check(static_cast<int>(rc)) : rc);
-            reply.resize(std::min(count, reply.size()));
-        }
-        return detail::read_reply<detail::answer_of<Machine, Query>>(reply);
+        using Answer = detail::answer_of<Machine, Query>;
+        return node<Machine>::template submit<Answer>(caller_, query, false);
     }
 
     // Adds a command to the commit. If its `apply` throws, the transaction fails with a call_error
@@ -424,23 +387,15 @@ public:
     {
         static_assert(detail::is_among<Command, typename Machine::commands>,
                       "the type is not among the machine's commands");
-        skein_partition_request request{};
-        request.write = true;
-        std::string key, bytes;
-        node_.prepare(command, request, key, bytes);
-        detail::check(skein_transaction_write(object_, bytes.data(), bytes.size()));
+        node<Machine>::template submit<void>(caller_, command, true);
     }
 
 private:
     friend class node<Machine>;
 
-    node_transaction(const node<Machine> &owner, skein_transaction *object)
-        : node_(owner), object_(object)
-    {
-    }
+    explicit node_transaction(const skein_caller &caller) : caller_(caller) {}
 
-    const node<Machine> &node_;
-    skein_transaction *object_;
+    const skein_caller &caller_;
 };
 
 // The description of a program, which must outlive its node. It fills in the three structs below,
@@ -469,8 +424,8 @@ public:
         if constexpr (callbacks::migrates)
             extras.migrate = callbacks::migrate;
         if constexpr (callbacks::is_routed) {
-            extras.routing_key = callbacks::routing_key;
-            options.key_of = callbacks::key_of;
+            extras.routing_key = skein_key_of_row;
+            options.key_of = skein_key_of_request;
         }
         if constexpr (callbacks::has_records || callbacks::has_rows)
             extras.feed_edition = Machine::feed_edition;
@@ -526,10 +481,7 @@ public:
     void settings(Settings &values, const skein_option (&rows)[Count])
     {
         static_assert(std::is_trivially_copyable_v<Settings>, "a text option is a const char *");
-        options.options = rows;
-        options.option_count = Count;
-        options.settings = &values;
-        options.settings_bytes = sizeof values;
+        SKEIN_NODE_SETTINGS(options, rows, values);
     }
 
     // skein_node_main. To run a node in a runtime of your own, pass `options` to skein_node_open.

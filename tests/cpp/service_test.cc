@@ -220,9 +220,9 @@ void the_format_is_that_of_the_sample(const char *path)
     std::vector<std::byte> hex;
     EXPECT(parse_bytes("\\x00ff7a", hex) && to_stored(hex) == "\"AP96\"");
     EXPECT(!parse_bytes("\\x00f", hex) && !parse_bytes("\\x0g00", hex) && !parse_bytes("QUJDR", hex));
-    EXPECT(routing_key_of_row(key) == routing_key_of_part(string("a\0b", 3)));
-    EXPECT(unframe("3:a b {}").key == "a b" && unframe("3:a b {}").json == "{}");
-    EXPECT(!unframe("9:a {}").key.data() && !routing_key_of_part("").empty());
+    const void *routing;
+    EXPECT(skein_key_of_row(key.data(), key.size(), &routing) == 4 && !memcmp(routing, "a\0\377b", 4));
+    EXPECT(key_codec<string, 0>::read(key_codec<string, 0>::write("t", string(300, 0))) == string(300, 0));
 
     EXPECT(
         has(THROWN(parse_json<Job>(R"({"prio":1})", json_source::stored)), "unknown field prio"));

@@ -111,10 +111,10 @@ template <class Machine> struct callbacks {
     template <class List, class F>
     static std::string decode(const skein_command &command, bool writes, F fn)
     {
-        const std::string_view bytes(static_cast<const char *>(command.data), command.count);
+        const std::string_view text = view_of(skein_key_skip(command.data, command.count));
         bool is_read = false;
         try {
-            return visit_named<std::string>(List{}, unframe(bytes).json, json_source::stored,
+            return visit_named<std::string>(List{}, text, json_source::stored,
                                             [&](auto &request) {
                                                 is_read = true;
                                                 return fn(request);
@@ -191,21 +191,6 @@ template <class Machine> struct callbacks {
         });
         if (rc < 0)
             skein_crash("migrate has thrown; see the log, and run a corrected version");
-    }
-
-    static size_t key_of(const void *request, size_t count, const void **out_key) noexcept
-    {
-        const std::string_view key = unframe({static_cast<const char *>(request), count}).key;
-        *out_key = key.data();
-        return key.size();
-    }
-
-    static size_t routing_key(const void *row_key, size_t count, const void **out_key) noexcept
-    {
-        const std::string_view key =
-            routing_key_of_row({static_cast<const char *>(row_key), count});
-        *out_key = key.data();
-        return key.size();
     }
 
     static const char *feed_table()
