@@ -102,7 +102,7 @@ static const struct page pages[] = {
      {COMMON(CONNECT, {"key", "list: only the writes on this key"},
              {"match", "list: only the writes on keys that match a pattern"},
              {"around", "list: the writes around this time"}, JSON, LOGIN),
-      SECTIONS({"Listing", "deletions since until limit history"},
+      SECTIONS({"Listing", "deletions since until limit history program"},
                {"Holding and erasing", "hold-ms yes"},
                {"Exporting", "after base cursor bytes-max"})}},
     {"cluster",
@@ -134,6 +134,10 @@ static const struct page pages[] = {
      "  $ skein api\n"
      "  $ skein api create-token name=prometheus role=monitor --field token\n",
      {COMMON(API, {"field", "print only this field of the answer"})}},
+    {"rows",
+     "  $ skein rows\n"
+     "  $ skein rows seats concert-7\n",
+     {COMMON(API, {"limit", "the most rows to show"}, {"cursor", "continue an earlier listing"})}},
     {"key", "  $ skein key new node.key\n"
             "  $ skein key show node.key\n"},
     {"relay",

@@ -24,9 +24,10 @@ app_sources += files('backup/bucket/age.c', 'backup/bucket/cluster.c', 'backup/b
 app_sources += files('dev/cmd_dev.c', 'dev/log.c', 'dev/node.c', 'dev/screen.c', 'dev/status.c')
 app_sources += files('backup/history/cmd_history.c', 'backup/history/bursts.c', 'backup/history/companions.c', 'backup/history/damage.c',
   'backup/history/list.c', 'backup/history/save.c', 'backup/history/selection.c',
-  'backup/history/source.c', 'backup/history/suspect.c', 'backup/history/writes.c')
+  'backup/history/source.c', 'backup/history/suspect.c', 'backup/history/typed.c',
+  'backup/history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
-app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_top.c',
+app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_rows.c', 'manage/cmd_top.c',
   'manage/data.c', 'manage/patience.c', 'manage/resp.c', 'manage/wait.c')
 app_sources += files('relay/cmd_relay.c')
 app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_iotune.c',

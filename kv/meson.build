@@ -58,7 +58,7 @@ kv_folders = {
   'server/stats': ['command_stats', 'server_metrics', 'slowlog'],
   'server/turn': ['combine', 'conn_scatter', 'conn_scatter_reply', 'conn_turn', 'conn_turn_end',
     'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'stamps', 'submit', 'turn_plan'],
-  'server/txn': ['attempt', 'contention', 'divide', 'execute', 'explain', 'forecast', 'forward',
+  'server/txn': ['attempt', 'divide', 'execute', 'explain', 'forecast', 'forward',
     'group', 'large', 'receipt', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request', 'units',
     'watch'],
 }

@@ -25,16 +25,6 @@
 #define FIELD(member) SKEIN_OPTION_FIELD(struct kv_settings, member)
 
 static int
-parse_slowlog(const struct skein_option *row, const char *text, void *field,
-              char out_why[SKEIN_WHY_BYTES_MAX])
-{
-    if (strcmp(text, "-1") != 0)
-        return skein_option_number(row, text, field, out_why);
-    *(uint64_t *)field = UINT64_MAX;
-    return 0;
-}
-
-static int
 parse_policy(const struct skein_option *row, const char *text, void *field,
              char out_why[SKEIN_WHY_BYTES_MAX])
 {
@@ -300,7 +290,8 @@ static const struct skein_option rows[] = {
     {"slowlog-us", "US", "10000",
      "Add a command to SLOWLOG if it takes this long, including the wait for the disk and the "
      "other nodes. 0 logs every command, and -1 none.",
-     parse_slowlog, FIELD(store.server.slowlog.threshold_ns), 0, 3600000000, 1000, .live = true},
+     node_parse_slowlog, FIELD(store.server.slowlog.threshold_ns), 0, 3600000000, 1000,
+     .live = true},
     {"slowlog-entries", "N", "128", "How many entries SLOWLOG keeps.", skein_option_number,
      FIELD(store.server.slowlog.entries_max), 0, 10000, .live = true},
     {"latency-monitor-ms", "MS", "0",

@@ -22,7 +22,6 @@
 
 #define PIPE_BYTES ((size_t)64 << 10)
 #define PAGE_COUNT 50
-#define CONTENDED_COUNT 10u
 /* A page ends after so many steps, so that a pattern that matches nothing costs a bounded time. */
 #define SCAN_STEP_COUNT_MAX 16
 #define SCAN_COUNT_MAX 4096
@@ -201,17 +200,6 @@ reader_finish(struct reader *reader, json_t *result)
 
 /* ---- bytes as JSON ---- */
 
-static json_t *
-hex_of(struct kv_arg bytes)
-{
-    char *digits = mem_alloc(2 * bytes.count + 1);
-    for (size_t i = 0; i < bytes.count; i++)
-        snprintf(digits + 2 * i, 3, "%02x", bytes.data[i]);
-    json_t *hex = json_stringn(digits, 2 * bytes.count);
-    mem_free(digits);
-    return hex;
-}
-
 /* Text is cut between characters. */
 static json_t *
 describe_bytes(struct kv_arg all, size_t bytes_max)
@@ -226,7 +214,7 @@ describe_bytes(struct kv_arg all, size_t bytes_max)
             all.data[i] >= ' ' ? all.data[i] != 0x7f : memchr("\t\n\r", all.data[i], 3) != NULL;
     return json_pack("{s:o,s:o,s:I,s:I}", "text",
                      is_text ? admin_json_bytes(all.data, count) : json_null(), "hex",
-                     is_text ? json_null() : hex_of(shown), "shown",
+                     is_text ? json_null() : admin_json_hex(shown.data, shown.count), "shown",
                      (json_int_t)(is_text ? count : shown.count), "bytes", (json_int_t)all.count);
 }
 
@@ -263,11 +251,13 @@ summarize(struct reader *reader, const struct kv_arg *keys, size_t count, json_t
         int64_t ttl_ms = receive(reader)->integer;
         const struct kv_reply *size = receive(reader);
         json_array_append_new(
-            list, json_pack("{s:o,s:o,s:s,s:o,s:o}", "id",
-                            keys[i].count <= ID_BYTES_MAX ? hex_of(keys[i]) : json_null(), "name",
-                            describe_bytes(keys[i], CELL_BYTES_MAX), "type", found[i]->name,
-                            "ttl_ms", admin_json_count(ttl_ms), "size",
-                            admin_json_count(size->type == KV_REPLY_INTEGER ? size->integer : -1)));
+            list,
+            json_pack("{s:o,s:o,s:s,s:o,s:o}", "id",
+                      keys[i].count <= ID_BYTES_MAX ? admin_json_hex(keys[i].data, keys[i].count)
+                                                    : json_null(),
+                      "name", describe_bytes(keys[i], CELL_BYTES_MAX), "type", found[i]->name,
+                      "ttl_ms", admin_json_count(ttl_ms), "size",
+                      admin_json_count(size->type == KV_REPLY_INTEGER ? size->integer : -1)));
     }
 }
 
@@ -471,47 +461,22 @@ kv_browse_value(void *arg, struct admin_browse *browse)
 void
 kv_report_contended(const struct kv_server *server, json_t *report)
 {
-    struct kv_contention *sum = mem_zalloc(sizeof(*sum));
-    kv_contention_add(sum, &server->collected.workers.contention, skein_now_ns());
-    kv_contention_add(sum, &server->txn.contention, skein_now_ns());
-    if (sum->count > 0)
-        json_object_set_new(report, "contended_keys", json_array());
-    for (uint32_t i = 0; i < sum->count && i < CONTENDED_COUNT; i++) {
-        const struct kv_contended_key *key = &sum->keys[i];
-        json_array_append_new(json_object_get(report, "contended_keys"),
-                              json_pack("{s:o,s:b,s:I}", "hex",
-                                        hex_of((struct kv_arg){key->name.data, key->name.count}),
-                                        "cut", key->name.is_cut, "waits",
-                                        (json_int_t)key->wait_count));
-    }
+    struct txn_contention *sum = mem_zalloc(sizeof(*sum));
+    txn_contention_add(sum, &server->collected.workers.contention, skein_now_ns());
+    txn_contention_add(sum, &server->txn.contention, skein_now_ns());
+    admin_report_contended(report, sum);
     mem_free(sum);
 }
 
 /* The rules are asked directly. A read would wait for the very lock, and a refusal would be logged.
  */
 static bool
-may_read(const struct kv_conn *conn, struct kv_arg key)
+may_read(const void *arg, struct bytes key)
 {
-    const struct kv_arg argv[] = {kv_arg_of("get"), key};
+    const struct kv_conn *conn = arg;
+    const struct kv_arg argv[] = {kv_arg_of("get"), {key.data, key.count}};
     struct kv_request request = kv_request_of(kv_command_find(argv[0]), argv, 2);
-    return kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
-}
-
-/* Adds up the nodes' entries for the keys that @conn may read. */
-static void
-sum_contended(const struct kv_conn *conn, const json_t *entries, struct kv_contention *sum)
-{
-    for (size_t i = 0; i < json_array_size(entries); i++) {
-        const json_t *entry = json_array_get(entries, i);
-        const char *hex = admin_text(entry, "hex");
-        uint8_t name[KV_KEY_NAME_BYTES + 1] = {0};
-        struct kv_arg key = {name, 0};
-        for (; key.count < KV_KEY_NAME_BYTES && hex[0] && hex[1]; hex += 2)
-            name[key.count++] = (uint8_t)(16 * hex_digit(hex[0]) + hex_digit(hex[1]));
-        key.count += admin_is_true(entry, "cut"); /* one byte stands for the rest */
-        if (may_read(conn, key))
-            kv_contention_note(sum, key, (uint64_t)admin_integer(entry, "waits"), skein_now_ns());
-    }
+    return conn && kv_rules_check(kv_login_rules(&conn->user), &request).refusal == KV_ALLOWED;
 }
 
 int
@@ -519,21 +484,8 @@ kv_browse_contended(void *arg, struct admin_browse *browse)
 {
     struct kv_admin *admin = arg;
     struct reader reader;
-    char text[KV_KEY_NAME_TEXT_BYTES];
     reader_init(&reader, admin, browse);
-    const struct kv_server *server = kv_node_server(admin->node);
-    if (reader.rc < 0 || !server)
+    if (reader.rc < 0 || !kv_node_server(admin->node))
         return reader_finish(&reader, NULL);
-    struct kv_contention *sum = mem_zalloc(2 * sizeof(*sum)), *sorted = sum + 1;
-    json_t *keys = json_array();
-    struct kv_conn *conn = server_end(&reader);
-    if (conn)
-        sum_contended(conn, browse->args, sum);
-    kv_contention_add(sorted, sum, skein_now_ns());
-    for (uint32_t i = 0; i < sorted->count && i < CONTENDED_COUNT; i++)
-        json_array_append_new(keys, json_pack("{s:s,s:I}", "key",
-                                              kv_key_name_text(&sorted->keys[i].name, text),
-                                              "waits", (json_int_t)sorted->keys[i].wait_count));
-    mem_free(sum);
-    return reader_finish(&reader, json_pack("{s:o}", "keys", keys));
+    return reader_finish(&reader, admin_sum_contended(browse->args, may_read, server_end(&reader)));
 }

@@ -1,31 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What the store adds to its node's report: certificates, slow commands and transactions. */
-#include <stdio.h>
-
 #include "cluster/admin/operation.h"
 #include "kv/admin/admin.h"
 #include "kv/server/server.h"
 #include "skein/shard.h"
-
-/* Every member gets the report each second. */
-#define SLOW_COUNT_MAX 16
-
-static json_t *
-describe_slow(const struct kv_slow_command *slow)
-{
-    json_t *entry = json_pack("{s:I,s:s,s:i,s:I,s:s,s:I}", "time_ms", (json_int_t)slow->time_ms,
-                              "command", slow->name, "more", (int)slow->more_count, "total_us",
-                              (json_int_t)(slow->took_ns / 1000), "cause", slow->cause, "other_us",
-                              (json_int_t)((slow->took_ns - slow->stages.total_ns) / 1000));
-    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++) {
-        char name[32];
-        snprintf(name, sizeof(name), "%s_us", trace_stage_names[i]);
-        json_object_set_new(entry, name, json_integer((json_int_t)(slow->stages.ns[i] / 1000)));
-    }
-    json_object_set_new(entry, "partitions", json_integer(slow->transaction.partition_count));
-    json_object_set_new(entry, "conflicts", json_integer(slow->transaction.conflict_count));
-    return entry;
-}
 
 static json_int_t
 per_second(uint64_t count, uint64_t elapsed_ns)
@@ -55,15 +33,13 @@ static void
 describe(void *arg, json_t *report)
 {
     const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
-    struct kv_slow_command slow[SLOW_COUNT_MAX];
+    struct slow_command slow[SLOW_COUNT_MAX];
     if (!server)
         return;
     admin_report_certificates(report, "client", &server->access.tls_watch);
     describe_transactions(arg, server, report);
     kv_report_contended(server, report);
-    uint32_t count = kv_slowlog_newest(&server->slowlog, slow, SLOW_COUNT_MAX);
-    for (uint32_t i = 0; i < count; i++)
-        json_array_append_new(json_object_get(report, "slow_commands"), describe_slow(&slow[i]));
+    admin_report_slow(report, slow, kv_slowlog_newest(&server->slowlog, slow, SLOW_COUNT_MAX));
 }
 
 const struct admin_store kv_dashboard = {describe, kv_browse_keys, kv_browse_value,

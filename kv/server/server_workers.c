@@ -127,7 +127,7 @@ add_worker(void *arg)
     sum->stats.output_bytes += server->stats.output_bytes;
     sum->overflow_count += server->pubsub.overflow_count;
     add_transactions(&sum->transactions, server);
-    kv_contention_add(&sum->contention, &server->txn.contention, skein_now_ns());
+    txn_contention_add(&sum->contention, &server->txn.contention, skein_now_ns());
     sum->commands_per_second += kv_server_commands_per_second(server, skein_now_ns());
     for (size_t i = 0; i < kv_data_command_count; i++)
         sum->data[i] += server->metrics.data[i];

@@ -2,7 +2,7 @@
 #ifndef KV_TXN_H
 #define KV_TXN_H
 
-#include "kv/server/txn/contention.h"
+#include "replica/txn/contention.h"
 #include "replica/texts.h"
 #include "replica/txn/coordinator.h"
 
@@ -35,7 +35,7 @@ struct kv_txn_views {
 
 struct kv_server_txn {
     struct txn_coordinator coordinator;
-    struct kv_contention contention;
+    struct txn_contention contention;
     struct kv_txn_views views;
     /* The function libraries as last fetched, by the digests of their names. */
     struct texts libraries;
@@ -64,7 +64,7 @@ struct kv_server_txn {
 };
 
 struct kv_conn_txn {
-    struct kv_key_name locked_key; /* the cause of the last KV_TXN_LOCKED */
+    struct txn_key_name locked_key; /* the cause of the last KV_TXN_LOCKED */
 };
 
 void kv_txn_init(struct kv_server *server);

@@ -160,6 +160,8 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
         sets |= NODE_ROWS_PARTITIONS;
     if (user->machine.adapter->is_table && !user->machine.adapter->extras.is_durable)
         sets |= NODE_ROWS_TABLE;
+    if (user->machine.adapter->extras.schema)
+        sets |= NODE_ROWS_TYPED;
     if (node_has_ports(options))
         sets |= NODE_ROWS_PORTS;
     if (options->on_message)
@@ -496,6 +498,7 @@ put_back(const struct skein_node *user, const char *program, int argc, char **ar
 struct replay_command {
     struct skein_node *user;
     const char *program, *history, *path;
+    bool lists_changes;
     struct moment moment;
 };
 
@@ -507,8 +510,8 @@ replay_main(void *arg)
     struct replay_report report;
     struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_ERROR);
     struct skein_log_sink *previous = skein_log_set_sink(&sink);
-    int rc = node_replay(&command->user->machine, command->history, &command->moment, command->path,
-                         &report, why);
+    int rc = node_replay(&command->user->machine, command->history, &command->moment,
+                         command->lists_changes, command->path, &report, why);
     skein_log_set_sink(previous);
     replay_print_report(command->program, &command->moment, &report);
     if (rc < 0) {
@@ -526,14 +529,20 @@ replay(struct skein_node *user, const char *program, int argc, char **argv)
     struct skein_backend_choice choice;
     struct timespec now;
     char why[512];
-    if (argc < 4 || strcmp(argv[2], "--at") != 0) {
+    /* skein history list --program asks for the changes. */
+    bool lists_changes = argc >= 4 && strcmp(argv[2], "--changes-since") == 0;
+    if (lists_changes && !user->machine.adapter->extras.schema) {
+        fprintf(stderr, "%s: only a typed service can show its changed rows\n", program);
+        return 1;
+    }
+    if (!lists_changes && (argc < 4 || strcmp(argv[2], "--at") != 0)) {
         fprintf(stderr,
                 "usage: %s replay HISTORY BACKUP --at TIME [OPTION...]\n"
                 "HISTORY is a piece from skein history export, or a folder of them.\n",
                 program);
         return EX_USAGE;
     }
-    struct replay_command command = {user, program, argv[0], argv[1]};
+    struct replay_command command = {user, program, argv[0], argv[1], lists_changes};
     clock_gettime(CLOCK_REALTIME, &now);
     if (!moment_parse(argv[3], (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000,
                       &command.moment, why)) {

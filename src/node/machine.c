@@ -7,6 +7,7 @@
 #include "cluster/partition/node.h"
 #include "cluster/admin/schema.h"
 #include "obs/log.h"
+#include "replica/api/activity.h"
 #include "replica/api/table_machine.h"
 #include "replica/replica.h"
 
@@ -247,6 +248,8 @@ node_machine_init(struct node_machine *machine, const struct skein_node_options 
         machine->merge = table_machine_merge;
     if (machine->adapter->is_table && !machine->count_bytes)
         machine->count_bytes = table_machine_count_bytes;
+    if (machine->adapter->extras.schema)
+        machine->adapter->activity = activity_open();
     machine->adapter->owner = machine;
     machine->adapter->ops.name = machine->name;
     machine->open = machine->adapter->ops.open;
@@ -258,5 +261,6 @@ node_machine_init(struct node_machine *machine, const struct skein_node_options 
 void
 node_machine_deinit(struct node_machine *machine)
 {
+    activity_close(machine->adapter->activity);
     partition_api_free(machine->partitions);
 }

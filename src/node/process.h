@@ -67,9 +67,10 @@ int node_put_back(const char *program, const char *data_dir, bool force, bool js
 /* A service's side of a restore to a point in time (docs/design/0086-history.md). */
 
 /* node_replay - write the state at @moment, from the pieces at @history, as a backup at @path. The
- * file is complete or absent. Suspends. **Returns** as replay_backup. */
+ * file is complete or absent. With @lists_changes it is a journal of all writes since @moment.
+ * Suspends. **Returns** as replay_backup. */
 int node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
-                const char *path, struct replay_report *out_report,
+                bool lists_changes, const char *path, struct replay_report *out_report,
                 char out_why[512]) SKEIN_MUST_CHECK;
 
 /* ---- runtime.c ---- */

@@ -7,6 +7,7 @@
 #include "cluster/partition/node.h"
 #include "disk/explain.h"
 #include "replica/history/folder.h"
+#include "replica/locks/protocol.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "skein/file.h"
@@ -135,6 +136,89 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     return rc;
 }
 
+/* ---- the journal (docs/design/0086-history.md) ---- */
+
+struct journal {
+    struct replay_observer observer;
+    struct parts out;
+    struct wire_writer step; /* its head, and what the machine has added since */
+    bool is_wanted;
+    int rc;
+};
+
+#define STEP_HEAD_BYTES 25
+
+static void
+end_step(struct journal *journal)
+{
+    if (journal->is_wanted && journal->step.count > STEP_HEAD_BYTES && journal->rc == 0) {
+        wire_put_u32(&journal->out.held, (uint32_t)journal->step.count);
+        journal->rc = write_to_file(&journal->out.to_file, journal->step.data, journal->step.count);
+    }
+    journal->step.count = 0;
+}
+
+/* A second run repeats all that the first has written, so the file needs no truncation. */
+static void
+begin_journal(struct replay_observer *observer)
+{
+    struct journal *journal = BASE_CONTAINER_OF(observer, struct journal, observer);
+    journal->step.count = journal->out.held.count = journal->out.file_bytes = 0;
+}
+
+static void
+begin_step(struct replay_observer *observer, const struct replay_step *next)
+{
+    struct journal *journal = BASE_CONTAINER_OF(observer, struct journal, observer);
+    end_step(journal);
+    journal->is_wanted = next->is_original && next->time_ms >= observer->from_ms;
+    wire_put_u64(&journal->step, next->time_ms);
+    wire_put_u32(&journal->step, next->id.partition);
+    wire_put_u64(&journal->step, next->id.index);
+    wire_put_u32(&journal->step, next->id.ordinal);
+    wire_put_u8(&journal->step, next->transaction != 0);
+    skein_assert(journal->step.count == STEP_HEAD_BYTES);
+}
+
+static int
+end_journal(struct replay_observer *observer, const struct replay *replay, char out_why[512])
+{
+    struct journal *journal = BASE_CONTAINER_OF(observer, struct journal, observer);
+    char from[MOMENT_TEXT_BYTES], until[MOMENT_TEXT_BYTES];
+    end_step(journal);
+    if (replay->from_ms > observer->from_ms)
+        fprintf(stderr, "the changed rows are known from %s on\n",
+                moment_format_time(replay->from_ms, from));
+    if (replay->gap_until_ms > observer->from_ms)
+        fprintf(stderr, "warning: a new partition's writes from %s to %s are missing\n",
+                moment_format_time(replay->gap_from_ms, from),
+                moment_format_time(replay->gap_until_ms, until));
+    return journal->rc < 0 ? journal->rc : flush(&journal->out);
+}
+
+static int
+write_journal(struct adapter *adapter, struct replay_job job, struct replay_report *out_report,
+              char out_why[512])
+{
+    struct journal journal = {{job.moment.time_ms, begin_journal, begin_step, end_journal}};
+    int rc = journal.out.file =
+        skein_file_open(job.path, SKEIN_FILE_RDWR | SKEIN_FILE_CREATE, 0600);
+    if (rc < 0)
+        return disk_explain(rc, "cannot create", job.path, out_why);
+    job.moment = (struct moment){MOMENT_LATEST};
+    job.observer = &journal.observer;
+    adapter->journal = &journal.step;
+    rc = replay_backup(&job, out_report, out_why);
+    adapter->journal = NULL;
+    out_report->time_ms = 0;
+    skein_close(journal.out.file);
+    wire_writer_deinit(&journal.out.held);
+    wire_writer_deinit(&journal.step);
+    return rc;
+}
+
+/* ---- the replay ---- */
+
 static void
 use_disk(void *config, struct replica_machine_ops *out_ops)
 {
@@ -147,7 +231,8 @@ use_disk(void *config, struct replica_machine_ops *out_ops)
 
 int
 node_replay(struct node_machine *machine, const char *history, const struct moment *moment,
-            const char *path, struct replay_report *out_report, char out_why[512])
+            bool lists_changes, const char *path, struct replay_report *out_report,
+            char out_why[512])
 {
     bool has_choice = machine->adapter->extras.persist && !machine->adapter->ops.persist;
     const struct replay_machine service = {&machine->adapter->ops, machine->adapter,
@@ -159,8 +244,9 @@ node_replay(struct node_machine *machine, const char *history, const struct mome
     snprintf(dir, sizeof dir, "%s.%08x.work", path, tag);
     if (snprintf(part, sizeof part, "%s.%08x.part", path, tag) >= (int)sizeof part)
         return disk_explain(-ENAMETOOLONG, "cannot write", path, out_why);
-    int rc = replay_backup(&(struct replay_job){&service, history, *moment, dir, part}, out_report,
-                           out_why);
+    const struct replay_job job = {&service, history, *moment, dir, part};
+    int rc = lists_changes ? write_journal(machine->adapter, job, out_report, out_why)
+                           : replay_backup(&job, out_report, out_why);
     if (rc == 0 && (rc = skein_file_rename_durable(part, path)) < 0)
         disk_explain(rc, "cannot rename to", path, out_why);
     if (rc < 0) {

@@ -14,6 +14,7 @@
 #include "node/feed.h"
 #include "node/sim/cluster.h"
 #include "node/token/source.h"
+#include "replica/api/activity.h"
 #include "replica/api/shortage.h"
 #include "replica/control.h"
 #include "replica/options.h"
@@ -230,6 +231,15 @@ stop_replicas(void *node, uint64_t deadline_ns)
     return 0;
 }
 
+/* Copies the settings that all shards read. */
+static void
+take_limits(struct skein_node *user)
+{
+    user->timeout_ns = node_command_timeout_ns(user->node.settings);
+    if (user->machine.adapter->activity)
+        activity_set_threshold(user->machine.adapter->activity, user->node.settings->slow_ns);
+}
+
 static int
 open_service(struct node *node, char out_why[512])
 {
@@ -258,7 +268,7 @@ open_service(struct node *node, char out_why[512])
     replica->machine_config = user->machine.adapter;
     user->machine.adapter->upgrade.edition_allowed = 1;
     user->shard = skein_shard_current();
-    user->timeout_ns = node_command_timeout_ns(node->settings);
+    take_limits(user);
     node->replicas = &user->replicas;
     skein_scope_init(&user->scope);
     list_init(&user->transactions);
@@ -346,7 +356,7 @@ update(struct node *node)
 {
     struct skein_node *user = user_of(node);
     const struct skein_node_options *options = &user->options;
-    user->timeout_ns = node_command_timeout_ns(node->settings);
+    take_limits(user);
     replica_options_fit(&node->settings->replica, headroom_limits().limit_bytes);
     if (user->replicas.root)
         replica_update(user->replicas.root, &node->settings->replica);

@@ -345,6 +345,23 @@ static const struct skein_option table_rows[] = {
      parse_store, FIELD(is_table_on_disk)},
 };
 
+int
+node_parse_slowlog(const struct skein_option *row, const char *text, void *field,
+                   char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    if (strcmp(text, "-1") != 0)
+        return skein_option_number(row, text, field, out_why);
+    *(uint64_t *)field = UINT64_MAX;
+    return 0;
+}
+
+static const struct skein_option typed_rows[] = {
+    {"slowlog-us", "US", "10000",
+     "List a request as slow if it takes this long, including the wait for the disk and the other "
+     "nodes. 0 lists every request, and -1 none.",
+     node_parse_slowlog, FIELD(slow_ns), 0, 3600000000, 1000, .live = true},
+};
+
 static const struct skein_option password_rows[] = {
     {"http-password-file", "FILE", NULL,
      "Refuse requests to --http that have no credentials. Each line of this file is a password of "
@@ -441,7 +458,8 @@ static const struct skein_option process_rows[] = {
 _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
                        BASE_COUNT_OF(process_rows) + BASE_COUNT_OF(table_rows) +
                        BASE_COUNT_OF(password_rows) + BASE_COUNT_OF(port_rows) +
-                       BASE_COUNT_OF(messaging_rows) + BASE_COUNT_OF(signal_rows) <=
+                       BASE_COUNT_OF(messaging_rows) + BASE_COUNT_OF(signal_rows) +
+                       BASE_COUNT_OF(typed_rows) <=
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
@@ -496,6 +514,8 @@ node_schema(struct skein_option *out_rows, unsigned sets, const struct skein_opt
         count += add_rows(out_rows + count, partition_rows, BASE_COUNT_OF(partition_rows), 0);
     if (sets & NODE_ROWS_TABLE)
         count += add_rows(out_rows + count, table_rows, BASE_COUNT_OF(table_rows), 0);
+    if (sets & NODE_ROWS_TYPED)
+        count += add_rows(out_rows + count, typed_rows, BASE_COUNT_OF(typed_rows), 0);
     if (sets & NODE_ROWS_PASSWORD)
         count += add_rows(out_rows + count, password_rows, BASE_COUNT_OF(password_rows), 0);
     if (sets & NODE_ROWS_PROCESS)

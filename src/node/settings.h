@@ -51,6 +51,7 @@ struct node_settings {
     struct skein_addr listen;      /* for the service's clients */
     struct replica_peer advertise; /* port 0: not given */
     uint64_t command_timeout_ns, shutdown_timeout_ns;
+    uint64_t slow_ns; /* set only with NODE_ROWS_TYPED */
     bool allow_plaintext, allow_unauthenticated, allow_tls12;
     bool allow_anonymous_admin, allow_open_metrics, allow_open_node;
     struct node_metrics metrics;
@@ -74,9 +75,14 @@ enum {
     NODE_ROWS_TABLE = 4,
     NODE_ROWS_PASSWORD = 8,
     NODE_ROWS_PORTS = 16,
-    NODE_ROWS_MESSAGING = 32
+    NODE_ROWS_MESSAGING = 32,
+    NODE_ROWS_TYPED = 64
 };
-#define NODE_ROW_COUNT_MAX 84
+#define NODE_ROW_COUNT_MAX 85
+
+/* node_parse_slowlog - parse the value of --slowlog-us, where -1 stands for UINT64_MAX. */
+int node_parse_slowlog(const struct skein_option *row, const char *text, void *field,
+                       char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /*
  * node_schema - build a schema from the node's option rows, followed by the service's rows, whose

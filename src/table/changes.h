@@ -17,7 +17,10 @@ enum table_change_kind {
     TABLE_CHANGE_REMOVAL, /* the row need not have existed */
     TABLE_CHANGE_CLEAR,
     TABLE_CHANGE_RECORD, /* not a row, but a record for the feed */
-    TABLE_CHANGE_BEFORE  /* the row that the next change replaces or removes */
+    TABLE_CHANGE_BEFORE, /* the row that the next change replaces or removes */
+    /* Only in a journal (replica/api/adapter.h): a command, and the note that it was undone. */
+    TABLE_CHANGE_COMMAND,
+    TABLE_CHANGE_UNDONE
 };
 
 struct table_change {

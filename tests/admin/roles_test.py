@@ -83,6 +83,8 @@ OPERATIONS = {
     "get-key": ("admin", {"key": "k"}),
     "browse-keys": ("admin", {}),
     "browse-value": ("admin", {"key": "k"}),
+    "list-tables": ("admin", {}),
+    "browse-rows": ("admin", {"table": "t"}),
     "put-key": ("admin", {"key": "k"}),
     "delete-key": ("admin", {"key": "k"}),
     "publish-event": ("admin", {"type": "test"}),

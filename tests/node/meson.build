@@ -100,6 +100,12 @@ if have_cluster and have_quic and jansson.found()
   node_web = executable('node_web', 'web.c', dependencies: [without_debug_info, node])
   test('node/web_program', find_program('web_test.py'), args: [skein_exe, node_web, make_certificates],
     suite: 'program', timeout: 300)
+  node_inspected = executable('node_inspected', 'inspected.c',
+    dependencies: [without_debug_info, node, sim_user])
+  foreach case, tier : {'nodes': ['long'], 'story': [], 'browser': ['full']}
+    test('node/inspect_' + case, find_program('inspect_test.py'),
+      args: [skein_exe, node_inspected, case], suite: ['program'] + tier, timeout: 600)
+  endforeach
   test('node/paused', find_program('paused_test.py'), args: node_web, suite: ['program', 'full'],
     timeout: 300)
   if have_http2 and have_msg

@@ -32,10 +32,11 @@ struct row {
     uint64_t time_ms, identity;
     uint64_t order; /* the order in which the write was found */
     struct history_write_id id;
-    /* `name` is NULL for a command of a service, of which only the size is known. `within` is
+    /* `name` is NULL for a command of a service. `within` is
      * "MULTI", "script", "transaction", or NULL. */
     const char *name, *within;
     size_t bytes;
+    char *text; /* a typed service's commands and rows, a line each; a lister owns it */
     uint32_t key_count;
     uint8_t db;
     enum harm harm;

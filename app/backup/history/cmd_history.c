@@ -41,8 +41,10 @@ static const struct flags_row rows[] = {
      nodes_parse, FIELD(nodes)},
     {"timeout-ms", "MS", "60000", "Give up after this long without progress.", flags_parse_number,
      FIELD(listing.timeout_ns), 1, 86400000, 1000000},
-    {"key", "KEY", NULL, "list: only the writes on this key.", flags_parse_text, FIELD(listing.key),
-     .env = "history-key"},
+    {"key", "KEY", NULL,
+     "list: only the writes on this key. In a typed service, any field or part of a key may have "
+     "it.",
+     flags_parse_text, FIELD(listing.key), .env = "history-key"},
     {"match", "PATTERN", NULL, "list: only the writes on keys that match, as for SCAN.",
      flags_parse_text, FIELD(listing.pattern)},
     {"deletions", NULL, NULL, "list: only the writes that delete keys.", flags_parse_switch,
@@ -59,6 +61,10 @@ static const struct flags_row rows[] = {
      "list: read this piece, folder of pieces or stopped node's directory, instead of asking a "
      "cluster.",
      flags_parse_text, FIELD(listing.history)},
+    {"program", "FILE", NULL,
+     "list: replay the history with this program of a typed service, and also show the rows that "
+     "each command has changed.",
+     flags_parse_text, FIELD(listing.program)},
     {"hold-ms", "MS", "86400000", "hold: how long to keep the history from expiring.",
      flags_parse_number, FIELD(hold_ms), 1000, UINT64_C(30) * 86400000},
     {"yes", NULL, NULL, "erase: do it.", flags_parse_switch, FIELD(yes)},

@@ -49,6 +49,10 @@ struct history_save {
     uint64_t timeout_ns;
     const char *path;  /* where the backup is written; an existing file is overwritten */
     bool is_temporary; /* the path is temporary, so work files go elsewhere and not beside it */
+    /* With this, `program` writes a temporary journal of the changes since the moment, instead of
+     * a backup. After success, out_why then says why writes may be missing, or is empty. */
+    int (*read_journal)(void *arg, const char *path, char out_why[512]);
+    void *arg;
 };
 /* history_save - write a backup of the state at the chosen moment, and print that moment on
  * standard error. **Returns** 0; with @out_why, -SKEIN_ECORRUPT for a missing, damaged or foreign
@@ -61,7 +65,7 @@ void history_warn_of_memory(void);
 /* ---- list.c ---- */
 
 struct history_listing {
-    const char *history; /* as in struct history_save */
+    const char *history, *program; /* as in struct history_save */
     uint64_t timeout_ns;
     uint64_t from_ms, until_ms;
     uint64_t around_ms; /* list the writes nearest to this time; 0 lists the latest writes */

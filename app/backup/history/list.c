@@ -2,7 +2,7 @@
 /*
  * The command skein history list. The writes arrive partition by partition, so this file keeps the
  * wanted number of rows, counts the deletions, and sorts the rows at the end. It never shows a
- * value.
+ * value of the store.
  */
 #include <ctype.h>
 #include <inttypes.h>
@@ -42,7 +42,11 @@ trim(struct rows *rows, size_t count_max, bool keeps_last)
             is_new = !row_is_copy(&rows->list[k - 1], row);
         if (is_new)
             rows->list[count++] = *row;
+        else
+            mem_free(row->text);
     }
+    for (size_t i = count_max; i < count; i++)
+        mem_free(rows->list[keeps_last ? i - count_max : i].text);
     rows->count = count < count_max ? count : count_max;
     if (count <= count_max)
         return;
@@ -55,8 +59,11 @@ trim(struct rows *rows, size_t count_max, bool keeps_last)
 static void
 add_row(struct rows *rows, const struct row *row, size_t count_max, bool keeps_last)
 {
-    if (rows->is_cut && (keeps_last ? row->time_ms < rows->edge_ms : row->time_ms > rows->edge_ms))
+    if (rows->is_cut &&
+        (keeps_last ? row->time_ms < rows->edge_ms : row->time_ms > rows->edge_ms)) {
+        mem_free(row->text);
         return;
+    }
     mem_grow(&rows->list, &rows->capacity, rows->count, sizeof *row);
     rows->list[rows->count++] = *row;
     if (rows->count > 2 * count_max)
@@ -108,6 +115,10 @@ lister_finish(struct lister *lister)
 void
 lister_deinit(struct lister *lister)
 {
+    for (size_t i = 0; i < lister->before.count; i++)
+        mem_free(lister->before.list[i].text);
+    for (size_t i = 0; i < lister->after.count; i++)
+        mem_free(lister->after.list[i].text);
     mem_free(lister->before.list);
     mem_free(lister->after.list);
     bursts_deinit(&lister->bursts);
@@ -122,6 +133,10 @@ visit_write(void *arg, const struct write *write)
     bool deletes = write->deletes_keys || write->row.flushes;
     if (write->row.time_ms < listing->from_ms || write->row.time_ms > listing->until_ms)
         return;
+    if (!write->row.name) {
+        lister_add_command(lister, write->row, write->command);
+        return;
+    }
     bursts_see(&lister->bursts, write->row.time_ms);
     if (listing->only_deletions && !deletes)
         return;
@@ -154,13 +169,18 @@ static json_t *
 json_of(const struct row *row)
 {
     char id[MOMENT_TEXT_BYTES], name[32], key[4 * KEY_SHOWN_BYTES + 8];
-    return json_pack("{s:s,s:I,s:s?,s:s?,s:I,s:i,s:s?,s:b}", "id",
-                     moment_format_write(row->time_ms, &row->id, id), "time_ms",
-                     (json_int_t)row->time_ms, "command",
-                     row->name ? capitals(row->name, name) : NULL, "key",
-                     row->key_count ? escape_name(row->key, row->key_bytes, key, sizeof key) : NULL,
-                     "keys", (json_int_t)row->key_count, "db", row->db, "within", row->within,
-                     "large", row_is_large(row));
+    json_t *json = json_pack(
+        "{s:s,s:I,s:s?,s:s?,s:I,s:i,s:s?,s:b}", "id",
+        moment_format_write(row->time_ms, &row->id, id), "time_ms", (json_int_t)row->time_ms,
+        "command", row->name ? capitals(row->name, name) : NULL, "key",
+        row->key_count ? escape_name(row->key, row->key_bytes, key, sizeof key) : NULL, "keys",
+        (json_int_t)row->key_count, "db", row->db, "within", row->within, "large",
+        row_is_large(row));
+    if (row->text) {
+        json_object_set_new(json, "command", json_stringn(row->text, strcspn(row->text, " \n")));
+        json_object_set_new(json, "text", json_string(row->text));
+    }
+    return json;
 }
 
 static void
@@ -171,6 +191,8 @@ print_write(const struct row *row)
            moment_format_write(row->time_ms, &row->id, id));
     if (row->name)
         printf("%s", capitals(row->name, name));
+    else if (row->text)
+        printf("%s%s", row->within ? "(transaction) " : "", row->text);
     else
         printf("a command of %zu bytes", row->bytes);
     if (row->name && row->key_count > 0 && !row->flushes)
@@ -339,11 +361,21 @@ history_list(const struct history_listing *listing)
     struct lister lister = {listing};
     struct write_scan scan = {.visit = visit_write, .arg = &lister};
     char why[512] = "";
-    int rc = scan_all(listing, &scan, why);
-    if (rc == 0 && strcmp(scan.machine, kv_machine_ops.name) != 0 &&
-        (listing->key || listing->pattern || listing->only_deletions)) {
-        snprintf(why, sizeof why, "only the store's writes have keys, and this is another service");
+    const struct history_save replay = {{MOMENT_TIME, listing->from_ms},
+                                        listing->history,
+                                        listing->program,
+                                        .timeout_ns = listing->timeout_ns,
+                                        .is_temporary = true,
+                                        .read_journal = lister_read_journal,
+                                        .arg = &lister};
+    int rc = listing->program ? history_save(&replay, why) : scan_all(listing, &scan, why);
+    if (rc == 0 && listing->only_deletions && !listing->program &&
+        strcmp(scan.machine, kv_machine_ops.name) != 0) {
+        snprintf(why, sizeof why, "only a service's program knows its deletions; give --program");
         rc = -SKEIN_EREFUSED;
+    } else if (rc == 0 && (listing->key || listing->pattern) && lister.untyped_count > 0) {
+        snprintf(why, sizeof why, "only the writes of the store and of a typed service have keys");
+        rc = lister.typed_count > 0 ? 0 : -SKEIN_EREFUSED;
     }
     write_scan_deinit(&scan);
     lister_finish(&lister);

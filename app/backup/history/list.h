@@ -21,6 +21,7 @@ struct lister {
     const struct history_listing *listing;
     struct rows before, after;
     uint64_t found_count;
+    uint64_t typed_count, untyped_count; /* of a service's commands, without its timer's */
     struct bursts bursts;
 };
 
@@ -38,5 +39,13 @@ void lister_print(const struct lister *lister, const char *hint);
 void row_print(const struct row *row, const struct burst *burst);
 /* lister_deinit - free the rows. The lister is then empty, and may be used again. */
 void lister_deinit(struct lister *lister);
+
+/* ---- typed.c ---- */
+
+/* lister_add_command - add a service's @command as @row, if the listing selects it. */
+void lister_add_command(struct lister *lister, struct row row, struct bytes command);
+/* lister_read_journal - the same for each write in a replay's journal, as in struct history_save.
+ */
+int lister_read_journal(void *lister, const char *path, char out_why[512]);
 
 #endif

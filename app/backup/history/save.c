@@ -54,9 +54,13 @@ run_program(const struct history_save *save, const char *history, const char *di
     else if (moment->kind == MOMENT_TIME)
         at = tool_time(moment->time_ms);
     char *result = history_path(dir, "backup");
-    const char *const argv[] = {
-        save->program, "replay", history, save->is_temporary ? result : save->path,
-        "--at",        at.text,  NULL};
+    const char *const argv[] = {save->program,
+                                "replay",
+                                history,
+                                save->is_temporary ? result : save->path,
+                                save->read_journal ? "--changes-since" : "--at",
+                                at.text,
+                                NULL};
     const struct skein_child_options options = {
         is_on_path ? found.text : save->program, argv,
         .streams = {SKEIN_CHILD_NULL, SKEIN_CHILD_INHERIT, SKEIN_CHILD_INHERIT}};
@@ -72,6 +76,8 @@ run_program(const struct history_save *save, const char *history, const char *di
     } else if (!status.exited || status.code != 0) {
         snprintf(out_why, 512, "%.300s replay has failed", save->program);
         rc = status.exited && status.code == 2 ? -SKEIN_ECORRUPT : -SKEIN_EREFUSED;
+    } else if (save->read_journal) {
+        rc = save->read_journal(save->arg, result, out_why);
     } else if (save->is_temporary) {
         rc = copy_file(result, save->path, out_why);
     }
@@ -136,9 +142,11 @@ fetch_and_replay(const struct history_save *save, const char *dir, char out_why[
     struct stopped_source stopped = {0};
     int rc = save->history ? stopped_source_open(&stopped, save->history, out_why) : 1;
     const char *history = rc == 0 ? save->history : piece;
-    if (rc == 1)
-        rc = history_fetch_moment(save->history ? &stopped.base : &source.base, &save->moment,
-                                  save->is_stale, piece, &fetched, out_why);
+    struct history_source *from = save->history ? &stopped.base : &source.base;
+    if (rc == 1 && save->read_journal)
+        rc = history_fetch_since(from, save->moment.time_ms, piece, &fetched, out_why);
+    else if (rc == 1)
+        rc = history_fetch_moment(from, &save->moment, save->is_stale, piece, &fetched, out_why);
     stopped_source_close(&stopped);
     if (rc == 0)
         rc = save->program ? run_program(save, history, dir, out_why)
@@ -146,7 +154,10 @@ fetch_and_replay(const struct history_save *save, const char *dir, char out_why[
     size_t used = strlen(out_why);
     if (rc == -SKEIN_ENOTFOUND && fetched.trouble[0])
         snprintf(out_why + used, 512 - used, "; %s", fetched.trouble);
-    advise(save, &fetched, rc);
+    if (!save->read_journal)
+        advise(save, &fetched, rc);
+    else if (rc == 0)
+        snprintf(out_why, 512, "%s", fetched.doubt);
     mem_free(piece);
     return rc;
 }

@@ -134,6 +134,7 @@ scan_command(struct write_scan *scan, struct origin *origin, struct bytes comman
     if (command.count == 0 || command.data[0] != 0)
         return;
     origin->write.row.bytes = command.count - 1;
+    origin->write.command = bytes_borrow(command.data + 1, command.count - 1);
     origin->write.keys.step = 1;
     origin->write.row.identity = origin->salt << 32 ^ crc32c(0, command.data, command.count);
     scan->visit(scan->arg, &origin->write);

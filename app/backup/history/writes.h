@@ -15,6 +15,7 @@
 struct write {
     struct row row; /* without its key, its counts and its harm */
     const struct kv_arg *argv;
+    struct bytes command; /* of a service */
     struct kv_key_range keys;
     bool deletes_keys, affects_all_keys;
 };

@@ -120,8 +120,8 @@ kv_conn_error(struct wire_writer *out, int rc, bool read, uint64_t timeout_ns)
 void
 kv_conn_fail(struct kv_conn *conn, int rc, bool read)
 {
-    const struct kv_key_name *key = &conn->txn.locked_key;
-    char text[KV_KEY_NAME_TEXT_BYTES];
+    const struct txn_key_name *key = &conn->txn.locked_key;
+    char text[TXN_KEY_NAME_TEXT_BYTES];
     if (rc != KV_TXN_LOCKED) {
         kv_conn_error(conn_buffer_out(conn), rc, read, conn->server->options.command_timeout_ns);
         return;
@@ -129,5 +129,5 @@ kv_conn_fail(struct kv_conn *conn, int rc, bool read)
     kv_reply_errorf(conn_buffer_out(conn),
                     "BUSY the key '%s' stayed locked by transactions across partitions; the "
                     "command was not applied, try again",
-                    kv_key_name_text(key, text));
+                    txn_key_name_text(key, text));
 }

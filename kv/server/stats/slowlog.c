@@ -24,7 +24,7 @@
 struct entry {
     struct skein_list link;
     uint64_t id;
-    struct kv_slow_command summary;
+    struct slow_command summary;
     struct wire_writer arguments; /* as bulk strings, already shortened and redacted */
     uint32_t shown_count, omitted_count;
     char more_names[MORE_NAMES_BYTES];
@@ -66,7 +66,7 @@ kv_slowlog_move(struct kv_slowlog *to, struct kv_slowlog *from)
 }
 
 uint32_t
-kv_slowlog_newest(const struct kv_slowlog *slowlog, struct kv_slow_command *out_commands,
+kv_slowlog_newest(const struct kv_slowlog *slowlog, struct slow_command *out_commands,
                   uint32_t count_max)
 {
     uint32_t count = slowlog->count < count_max ? slowlog->count : count_max;
@@ -117,15 +117,6 @@ put_argument(struct wire_writer *out, struct kv_arg argument)
     kv_reply_bulk(out, text, (size_t)(end - text));
 }
 
-static const char *
-cause_of(const struct trace_stages *stages, uint64_t took_ns)
-{
-    size_t longest = 0;
-    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++)
-        longest = stages->ns[i] > stages->ns[longest] ? i : longest;
-    return took_ns - stages->total_ns > stages->ns[longest] ? "other" : trace_stage_names[longest];
-}
-
 static void
 keep_arguments(struct entry *entry, const struct kv_server *server, const struct subject *subject)
 {
@@ -161,15 +152,11 @@ record(struct kv_conn *conn, const struct kv_measure *measure, const struct subj
     struct kv_slowlog *slowlog = &conn->server->slowlog;
     size_t name_bytes = strlen(conn->info.name) + 1;
     struct entry *entry = mem_zalloc(sizeof(*entry) + name_bytes);
-    struct kv_slow_command *summary = &entry->summary;
+    struct slow_command *summary = &entry->summary;
     entry->id = slowlog->next_id++;
-    *summary = (struct kv_slow_command){.time_ms = skein_wall_ns() / 1000000,
-                                        .took_ns = took_ns,
-                                        .more_count = subject->more_count,
-                                        .transaction = measure->transaction};
-    if (measure->stages.total_ns > 0)
-        summary->stages = measure->stages;
-    summary->cause = cause_of(&summary->stages, took_ns);
+    *summary = slow_command_of(&measure->stages, took_ns);
+    summary->more_count = subject->more_count;
+    summary->transaction = measure->transaction;
     name_of(subject->argv[0], summary->name);
     keep_arguments(entry, conn->server, subject);
     entry->is_traced = skein_span_is_recording(&measure->span);
@@ -211,14 +198,14 @@ kv_measure_begin(struct kv_measure *measure, uint64_t now_ns)
     measure->begun_ns = now_ns | 1;
     measure->stages.total_ns = 0;
     measure->span = (struct skein_span){0};
-    measure->transaction = (struct kv_slow_transaction){0};
+    measure->transaction = (struct slow_transaction){0};
     trace_watch_stages(&measure->stages);
     if (trace_may_be_on())
         skein_span_begin(&measure->span, "", SKEIN_SPAN_SERVER, NULL);
 }
 
 void
-kv_measure_note_transaction(struct kv_slow_transaction transaction)
+kv_measure_note_transaction(struct slow_transaction transaction)
 {
     struct trace_stages *stages = trace_watched_stages();
     if (!stages)
@@ -342,7 +329,7 @@ kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn, const s
 static void
 put_breakdown(struct wire_writer *out, const struct entry *entry)
 {
-    const struct kv_slow_command *summary = &entry->summary;
+    const struct slow_command *summary = &entry->summary;
     const uint64_t *ns = summary->stages.ns;
     uint64_t other_ns = summary->took_ns - summary->stages.total_ns;
     struct wire_writer text = {0};
@@ -366,7 +353,7 @@ put_breakdown(struct wire_writer *out, const struct entry *entry)
 static void
 put_arguments(struct wire_writer *out, const struct entry *entry)
 {
-    const struct kv_slow_command *summary = &entry->summary;
+    const struct slow_command *summary = &entry->summary;
     bool was_replicated = summary->stages.total_ns > 0 || summary->transaction.partition_count > 0;
     char text[200];
     kv_reply_array(out, entry->shown_count + (entry->omitted_count > 0) +

@@ -4,8 +4,8 @@
 
 #include "base/bytes.h"
 #include "base/list.h"
-#include "core/trace/trace.h"
 #include "kv/server/stats/latency.h"
+#include "replica/api/activity.h"
 
 /*
  * SLOWLOG, and the spans of clients' commands. Both measure the same thing: one batch of pipelined
@@ -25,17 +25,12 @@ struct kv_slowlog {
     struct kv_latency latency;
 };
 
-/* Of a transaction across partitions; zeros for any other command. */
-struct kv_slow_transaction {
-    uint32_t partition_count, conflict_count;
-};
-
 /* A measurement in progress. One that begins within another does nothing. */
 struct kv_measure {
     uint64_t begun_ns; /* 0 within another */
     struct trace_stages stages;
     struct skein_span span;
-    struct kv_slow_transaction transaction;
+    struct slow_transaction transaction;
 };
 
 struct kv_arg;
@@ -44,7 +39,7 @@ struct kv_conn;
 /* kv_measure_begin - @now_ns may be coarse. */
 void kv_measure_begin(struct kv_measure *measure, uint64_t now_ns);
 /* kv_measure_note_transaction - for the running fiber's measurement, if it has one. */
-void kv_measure_note_transaction(struct kv_slow_transaction transaction);
+void kv_measure_note_transaction(struct slow_transaction transaction);
 /* kv_measure_end_batch - the subject was @batch, and @other_count commands for other groups. */
 void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, struct bytes batch,
                           uint32_t other_count, int status, uint64_t now_ns);
@@ -53,18 +48,8 @@ void kv_measure_end_batch(struct kv_measure *measure, struct kv_conn *conn, stru
 void kv_measure_end_command(struct kv_measure *measure, struct kv_conn *conn,
                             const struct kv_arg *argv, uint32_t argc);
 
-/* An entry without its arguments, which may be shown to those who may not read keys. */
-struct kv_slow_command {
-    uint64_t time_ms, took_ns;
-    struct trace_stages stages;
-    const char *cause; /* the name of the longest stage, or "other" */
-    uint32_t more_count;
-    struct kv_slow_transaction transaction;
-    char name[32];
-};
-
 /* kv_slowlog_newest - store up to @count_max entries, newest first, and return their number. */
-uint32_t kv_slowlog_newest(const struct kv_slowlog *slowlog, struct kv_slow_command *out_commands,
+uint32_t kv_slowlog_newest(const struct kv_slowlog *slowlog, struct slow_command *out_commands,
                            uint32_t count_max);
 
 /* kv_slowlog_move - make the entries of @from the newest of @to. */

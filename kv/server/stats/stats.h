@@ -4,7 +4,7 @@
 
 #include "kv/machine/machine.h"
 #include "kv/server/stats/command_stats.h"
-#include "kv/server/txn/contention.h"
+#include "replica/txn/contention.h"
 #include "replica/txn/coordinator.h"
 
 struct kv_server;
@@ -25,7 +25,7 @@ struct kv_server_stats {
 struct kv_server_others {
     struct kv_server_stats stats;
     struct txn_stats transactions;
-    struct kv_contention contention;
+    struct txn_contention contention;
     uint64_t commands_per_second;
     uint64_t overflow_count;                /* as in kv_pubsub */
     struct skein_histogram *latency;        /* of their batches and shard 0's; may be NULL */

@@ -92,11 +92,12 @@ read_command(struct kv_turn_repeat *again, struct kv_batch_reader *reader)
 
 static bool
 names_key(const struct kv_turn_repeat *again, const struct kv_command *command,
-          const struct kv_key_name *name)
+          const struct txn_key_name *name)
 {
     struct kv_key_range keys = kv_command_keys(command, again->argv, again->argc);
     for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++) {
-        struct kv_key_name own = kv_key_name_of(again->argv[kv_key_at(keys, n)]);
+        const struct kv_arg key = again->argv[kv_key_at(keys, n)];
+        struct txn_key_name own = txn_key_name_of(bytes_borrow(key.data, key.count));
         if (!own.is_cut && memcmp(&own, name, sizeof(own)) == 0)
             return true;
     }

@@ -765,22 +765,22 @@ with_partitions(clock_case_fn *body)
 static void
 spreading_contention(void)
 {
-    struct kv_contention contention = {.hot_ns = 100};
+    struct txn_contention contention = {.hot_ns = 100};
     uint8_t name = 0;
-    const struct kv_arg key = {&name, 1};
+    const struct bytes key = bytes_borrow(&name, 1);
     for (int i = 0; i < 10; i++)
-        kv_contention_note(&contention, key, 1, 1000);
-    EXPECT(!kv_contention_is_spreading(&contention, 1000));
+        txn_contention_note(&contention, key, 1, 1000);
+    EXPECT(!txn_contention_is_spreading(&contention, 1000));
     for (name = 1; name < 10; name++)
-        kv_contention_note(&contention, key, 1, 1000);
-    EXPECT(kv_contention_is_spreading(&contention, 1000));
-    EXPECT(!kv_contention_is_spreading(&contention, 1100));
+        txn_contention_note(&contention, key, 1, 1000);
+    EXPECT(txn_contention_is_spreading(&contention, 1000));
+    EXPECT(!txn_contention_is_spreading(&contention, 1100));
     for (name = 10; name < 20; name++) {
         for (int i = 0; i < 50; i++)
-            kv_contention_count_write(&contention);
-        kv_contention_note(&contention, key, 1, 1000);
+            txn_contention_count_write(&contention);
+        txn_contention_note(&contention, key, 1, 1000);
     }
-    EXPECT(!kv_contention_is_spreading(&contention, 1000));
+    EXPECT(!txn_contention_is_spreading(&contention, 1000));
 }
 
 int

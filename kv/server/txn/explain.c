@@ -110,7 +110,7 @@ ask_round(struct kv_conn *conn, const struct replica_call *call, struct wire_rea
         return FOUND_SILENCE;
     if (locked >= count)
         return FOUND_NOTHING;
-    conn->txn.locked_key = kv_key_name_of(names[locked]);
+    conn->txn.locked_key = txn_key_name_of(bytes_borrow(names[locked].data, names[locked].count));
     kv_txn_note_contended(server, names[locked], 1);
     watch_stuck_lock(server, names[locked]);
     return FOUND_LOCK;
@@ -149,7 +149,7 @@ explain_deadline(struct kv_txn_request *request, int rc)
         return KV_TXN_TOO_SLOW;
     if (!kv_txn_next_key(&in, &key))
         return KV_TXN_LATE;
-    request->conn->txn.locked_key = kv_key_name_of(key);
+    request->conn->txn.locked_key = txn_key_name_of(bytes_borrow(key.data, key.count));
     return KV_TXN_LOCKED;
 }
 

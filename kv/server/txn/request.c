@@ -86,7 +86,8 @@ owner_of(const struct kv_server *server, struct kv_arg key)
 bool
 kv_txn_is_hot(const struct kv_server *server, struct kv_arg key)
 {
-    return kv_contention_is_hot(&server->txn.contention, key, skein_coarse_now_ns()) ||
+    return txn_contention_is_hot(&server->txn.contention, bytes_borrow(key.data, key.count),
+                                 skein_coarse_now_ns()) ||
            buggify("load.keys_are_hot");
 }
 
@@ -95,7 +96,8 @@ kv_txn_note_contended(struct kv_server *server, struct kv_arg key, uint64_t wait
 {
     server->txn.contention.hot_ns =
         amount_max(HOT_NS, HOT_COMMIT_COUNT * server->txn.coordinator.commit_ns);
-    kv_contention_note(&server->txn.contention, key, wait_count, skein_coarse_now_ns());
+    txn_contention_note(&server->txn.contention, bytes_borrow(key.data, key.count), wait_count,
+                        skein_coarse_now_ns());
 }
 
 static bool
@@ -118,7 +120,7 @@ bool
 kv_txn_groups_all(const struct kv_server *server)
 {
     return kv_txn_has_slow_commits(server) &&
-           kv_contention_is_spreading(&server->txn.contention, skein_coarse_now_ns());
+           txn_contention_is_spreading(&server->txn.contention, skein_coarse_now_ns());
 }
 
 /* Whether @request belongs in a group, and because of which key. */
@@ -545,7 +547,7 @@ kv_txn_run_served(struct kv_txn_request *request, struct kv_arg key)
     txn_put_list(&request->keys, key.data, key.count);
     if (await_partitions(request) < 0)
         return KV_TXN_RESTART;
-    kv_contention_count_write(&server->txn.contention);
+    txn_contention_count_write(&server->txn.contention);
     kv_txn_note_contended(server, key, 0);
     return kv_txn_run_in_group(request, key);
 }
@@ -571,7 +573,7 @@ submit(struct kv_conn *conn, struct replica_call *call, bool may_group,
                         kv_server_has(conn->server, KV_FEATURE_TXN_TIME);
     request.named_bytes = request.keys.count;
     if (request.may_group)
-        kv_contention_count_write(&conn->server->txn.contention);
+        txn_contention_count_write(&conn->server->txn.contention);
     request.is_pop = conn->is_popping;
     stats->started++;
     sometimes("txn.begun");

@@ -58,7 +58,7 @@ struct kv_txn_request {
     bool has_lost_reply; /* its divided group has committed, but one of its partitions has not said
                             so */
     struct wire_writer reply;
-    struct kv_slow_transaction measured;
+    struct slow_transaction measured;
 
     /* A pop's attempts leave a mark in a session of its home partition, because the
      * participants may finish and forget a transaction while its coordinator is cut off. */

@@ -2,6 +2,7 @@
 #ifndef ADMIN_INSIGHT_H
 #define ADMIN_INSIGHT_H
 
+#include "base/bytes.h"
 #include "skein/admin.h"
 #include "skein/health.h"
 #include "skein/net.h"
@@ -42,6 +43,20 @@ struct tls_watch;
 void admin_report_certificates(struct json_t *report, const char *port,
                                const struct tls_watch *watch);
 
+struct slow_command;
+struct txn_contention;
+/* admin_report_slow, admin_report_contended - add these to @report. The commands are the newest
+ * first, and @sum is a result of txn_contention_add. */
+void admin_report_slow(struct json_t *report, const struct slow_command *commands, uint32_t count);
+void admin_report_contended(struct json_t *report, const struct txn_contention *sum);
+/* admin_report_activity - add both for a typed service, and nothing for any other. */
+void admin_report_activity(const struct skein_admin *admin, struct json_t *report);
+/* admin_sum_contended - the result of list-contended-keys for the @entries of all reports.
+ * @may_read selects the keys, and may be NULL. */
+struct json_t *admin_sum_contended(const struct json_t *entries,
+                                   bool (*may_read)(const void *arg, struct bytes key),
+                                   const void *arg);
+
 /* Stores the nodes that wait to replace a member, and returns how many it stored. */
 struct skein_cluster_member;
 typedef size_t admin_standbys_fn(void *arg, struct skein_cluster_member *out_members,
@@ -73,6 +88,9 @@ struct admin_service {
     const struct adapter *machine;      /* for its problems */
 };
 void admin_use_service(struct skein_admin *admin, struct admin_service service);
+
+/* admin_typed_machine - the service's machine if it has a schema, or else NULL. */
+const struct adapter *admin_typed_machine(const struct skein_admin *admin);
 
 struct admin_insight {
     struct admin_service service;     /* zeroed for the store */

@@ -77,6 +77,17 @@ admin_json_bytes(const void *data, size_t count)
 }
 
 json_t *
+admin_json_hex(const void *data, size_t count)
+{
+    char *digits = mem_alloc(2 * count + 1);
+    for (size_t i = 0; i < count; i++)
+        snprintf(digits + 2 * i, 3, "%02x", ((const uint8_t *)data)[i]);
+    json_t *hex = json_stringn(digits, 2 * count);
+    mem_free(digits);
+    return hex;
+}
+
+json_t *
 admin_json_format(const char *format, ...)
 {
     char text[1024];

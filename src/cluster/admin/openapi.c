@@ -31,8 +31,8 @@ static const struct {
     {"Cluster",
      "`node` is the member whose view this is, and `asked_node` is that member or the data node "
      "that has asked it. `health` is ok, degraded or unavailable. "
-     "`failures_tolerated` is how many more nodes can fail, whichever they are. Only a store has "
-     "slow commands and keys to browse.",
+     "`failures_tolerated` is how many more nodes can fail, whichever they are. A store has keys "
+     "to browse, and a typed service has rows. Only those two list slow commands.",
      "name:string id:string node:integer asked_node:integer phase:string health:string "
      "problems:Problem[] "
      "leader:integer? term:integer commit_index:integer applied_index:integer "
@@ -40,7 +40,8 @@ static const struct {
      "standbys:Standby[] is_store:boolean data_nodes:DataNode[] links:Link[] "
      "nodes_without_udp:integer[] "
      "failures_tolerated:integer missing_copies:integer unavailable_groups:integer[] "
-     "clock_skew_ms:integer work:Task[] partition_count:integer short_groups:ShortGroup[]"},
+     "clock_skew_ms:integer work:Task[] partition_count:integer short_groups:ShortGroup[] "
+     "is_typed:boolean"},
     {"ShortGroup", "A Raft group or a partition that has fewer current voters than it should.",
      "group:integer current:integer wanted:integer"},
     {"Task",
@@ -84,6 +85,17 @@ static const struct {
      "node:integer time_ms:integer command:string more:integer total_us:integer cause:string "
      "queue_us:integer sync_us:integer replicate_us:integer apply_us:integer forward_us:integer "
      "other_us:integer partitions:integer conflicts:integer"},
+    {"Tables", "In the order of their declarations.", "tables:Table[]"},
+    {"Table", "`key` has the types of the key's parts, and `fields` the names of a row's fields.",
+     "name:string key:string[] fields:string[]"},
+    {"RowPage",
+     "The last page has no `cursor`. With `skips`, the next page omits further rows whose keys "
+     "begin with the same 2,048 bytes as the last one.",
+     "rows:Row[] cursor:string? skips:boolean"},
+    {"Row",
+     "Both are JSON as one line of printable text. The values of a page share 512 KiB, and a "
+     "longer one is `cut`.",
+     "key:string value:string cut:boolean"},
     {"KeyPage",
      "The last page has no `cursor`. Any other page may be empty. The page lacks the keys of "
      "`missing_partitions`, which did not answer.",

@@ -133,6 +133,8 @@ json_t *admin_json_at(const json_t *array, size_t place);
 json_t *admin_json_bytes(const void *data, size_t count);
 /* admin_json_format - the same of formatted text, up to 1 KiB. */
 json_t *admin_json_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* admin_json_hex - a string of the bytes in hexadecimal. */
+json_t *admin_json_hex(const void *data, size_t count);
 /* admin_json_count - an integer, or null if @value is negative. */
 json_t *admin_json_count(int64_t value);
 

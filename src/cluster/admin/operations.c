@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/admin/places.h"
+#include "cluster/partition/api/api_entries.h"
 #include "cluster/partition/operator.h"
 #include "replica/reconfig/invite.h"
 
@@ -342,12 +343,23 @@ const struct admin_operation admin_operations[] = {
      LOCAL | ADMIN_AS_CLIENT,
      {DATABASE, PAGE, {"key", ADMIN_TEXT, false, "The key as text.", 0, 1024},
       {"id", ADMIN_TEXT, false, "The key in hexadecimal, as browse-keys gives it.", 0, 4096}}},
+    {"list-tables", "GET", V1 "/browse/tables", ADMIN, 200, "Tables", admin_list_tables,
+     "List the tables of a typed service.", LOCAL},
+    {"browse-rows", "GET", V1 "/browse/rows", ADMIN, 200, "RowPage", admin_browse_rows,
+     "List a page of a typed service's rows from all partitions, ordered by key.", LOCAL,
+     {{"table", ADMIN_TEXT, true, "The table.", 1, 100},
+      {"key", ADMIN_TEXT, false,
+       "Only rows whose key has this first part, or the first parts of this JSON array.", 0, 4096},
+      {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 1,
+       2 * (int64_t)PARTITION_ROW_KEY_BYTES},
+      {"limit", ADMIN_INTEGER, false, "The most rows; 50 by default.", 1,
+       PARTITION_ROW_COUNT_MAX}}},
     {"list-slow-commands", "GET", V1 "/slow-commands", OBSERVER, 200, "SlowCommands",
      admin_list_slow_commands, "List all nodes' newest slow commands, without arguments."},
     {"list-contended-keys", "GET", V1 "/contended-keys", OBSERVER, 200, "ContendedKeys",
      admin_list_contended_keys,
      "List the keys for which transactions compete most, omitting keys that the caller may not "
-     "read."},
+     "read. A typed service shows them only to admins."},
 
     {"list-events", "GET", V1 "/events", OBSERVER, 200, "Events", admin_list_events,
      "List events, or follow them with Accept: text/event-stream or a WebSocket.", ADMIN_FOLLOWS,

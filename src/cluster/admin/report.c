@@ -495,6 +495,7 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     add_usage(report, admin, meter);
     if (admin->insight.store)
         admin->insight.store->describe(admin->options.arg, report);
+    admin_report_activity(admin, report);
     if (admin->insight.service.client_tls)
         admin_report_certificates(report, "client", admin->insight.service.client_tls);
     admin_report_certificates(report, "http", &admin->credentials.tls);

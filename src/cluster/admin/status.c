@@ -237,6 +237,7 @@ admin_get_cluster(struct admin_call *call)
     json_object_set_new(cluster, "asked_node", json_integer(admin->node));
     json_object_set_new(cluster, "partition_count", json_integer(health->map.count));
     json_object_set(cluster, "short_groups", health->short_groups);
+    json_object_set_new(cluster, "is_typed", json_boolean(admin_typed_machine(admin)));
     health_close(health);
     admin_reply(call, cluster);
 }

@@ -29,6 +29,7 @@
 #include "skein/process.h"
 #include "skein/shard.h"
 #include "table/api.h"
+#include "table/changes.h"
 #include "table/size.h"
 
 #define COMPLAINT_GAP_MS 10000
@@ -528,7 +529,7 @@ adapter_try(struct adapted *adapted, const struct replica_command *query, struct
 void
 adapter_begin_unit(struct adapted *adapted, struct table_guard *guard)
 {
-    if (audit_is_on())
+    if (audit_is_on() || adapted->adapter->journal)
         adapter_audit_begin(adapted, guard);
     adapter_undo_begin(adapted, guard);
     if (adapted->adapter->extras.feed_edition)
@@ -542,6 +543,9 @@ adapter_count_command(struct adapted *adapted, const struct replica_command *com
     adapted->command_count =
         command->index == adapted->entry_index ? adapted->command_count + 1 : 1;
     adapted->entry_index = command->index;
+    if (adapted->adapter->journal)
+        table_change_put(adapted->adapter->journal,
+                         (struct table_change){TABLE_CHANGE_COMMAND, .value = command->data});
     return story_is_on() ? adapter_story_command(adapted, command) : 0;
 }
 
@@ -566,6 +570,8 @@ adapter_end_unit(struct adapted *adapted, const struct replica_command *command,
         adapter_feed_end(adapted, guard, out);
     if (audit_is_on())
         adapter_audit_effect(adapted, command, adapted->command_count, guard, out, reply_at);
+    if (story_is_on() || adapted->adapter->journal)
+        adapter_story_rows(adapted, guard);
     note_change(adapted);
     check_alarm(adapted, command->time_ms);
     if (adapted->adapter->user.edition > 1 && !adapted->adapter->upgrade.has_asked)

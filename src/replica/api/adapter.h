@@ -20,6 +20,7 @@
  * the offline tools know. */
 #define ADAPTER_DIR "table"
 
+struct activity;
 struct adapted;
 struct feed_log;
 struct table_guard;
@@ -61,6 +62,10 @@ struct adapter {
     bool is_compared_by_binding; /* in a simulation, which knows the types of its replies */
     struct bytes command_prefix; /* that `ops` expect before a user's command */
     struct adapter_upgrade upgrade;
+    struct activity *activity; /* on the node of a machine with a schema, and otherwise NULL */
+    /* In a replay, it may receive each command and then what its unit has changed, including the
+     * replaced rows (table/changes.h). */
+    struct wire_writer *journal;
     void *owner; /* for a layer above */
     /* update_mask - called before the user's code sees its table (table/api.h); may be NULL. */
     void (*update_mask)(struct adapted *adapted);
@@ -111,7 +116,8 @@ struct adapted {
     struct adapter_timer_watch timer_watch;
     struct adapter_emission emission;
     struct wire_writer audited_changes; /* of the running command, in a simulation */
-    uint64_t audited_fault_count;       /* mem_fault_count when that command began */
+    uint64_t story_line; /* of the last command, if this replica was the first to apply it */
+    uint64_t audited_fault_count; /* mem_fault_count when that command began */
 };
 
 /* adapter_extras - a copy of @extras, or the defaults for NULL. */
@@ -206,17 +212,20 @@ adapter_key_fn *adapter_key_of(const struct adapter *adapter, const struct adapt
 /* adapter_routing_key - likewise the `routing_key` for a row. */
 adapter_key_fn *adapter_routing_key(const struct adapter *adapter, struct bytes row_key);
 
-/* ---- adapter_story.c, only if story_is_on ---- */
+/* ---- adapter_story.c, only if story_is_on or with a journal ---- */
 
 /* These two precede the machine's callback. **Returns** 0, or the line that
  * adapter_story_reply must then get. */
-__attribute__((cold)) uint64_t adapter_story_command(const struct adapted *adapted,
+__attribute__((cold)) uint64_t adapter_story_command(struct adapted *adapted,
                                                      const struct replica_command *command);
 __attribute__((cold)) uint64_t adapter_story_query(const struct adapted *adapted,
                                                    const struct replica_command *query);
 /* adapter_story_reply - the reply is what @out, which may be NULL, has from @reply_at on. */
 __attribute__((cold)) void adapter_story_reply(uint64_t line, const struct table_guard *guard,
                                                const struct wire_writer *out, size_t reply_at);
+/* adapter_story_rows - give the changes of a finished unit to the story, or to the journal. */
+__attribute__((cold)) void adapter_story_rows(struct adapted *adapted,
+                                              const struct table_guard *guard);
 
 /* ---- adapter_audit.c, only if audit_is_on ---- */
 

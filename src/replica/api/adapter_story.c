@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tells the commands and queries of a user's state machine to the simulator (core/story.h). */
+/* Tells the commands, queries and changed rows of a user's state machine to the simulator
+ * (core/story.h). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,9 +8,12 @@
 #include "base/hash/table.h"
 #include "core/story.h"
 #include "replica/api/adapter.h"
+#include "replica/api/typed_text.h"
 #include "replica/audit.h"
 #include "replica/state/replica.h"
 #include "table/api.h"
+
+#define HEAD_BYTES 512
 
 /*
  * Returns what identifies @command on all replicas and in all replays, or 0 if another Raft group
@@ -56,28 +60,62 @@ reply_of(const struct wire_writer *out, size_t reply_at)
                                         : (struct bytes){0};
 }
 
+static uint64_t
+tell_request(const struct adapted *adapted, const char *kind, const struct replica_command *command)
+{
+    char place[48], head[HEAD_BYTES];
+    struct typed_text *text = TYPED_TEXT(head);
+    struct typed_request request;
+    struct bytes data = command->data;
+    typed_text_word(text, name_place(adapted, command->index, place));
+    if (adapted->adapter->extras.schema && typed_request_parse(data, &request)) {
+        typed_text_word(text, " ");
+        typed_text_request(text, &request);
+        data = request.value;
+    }
+    return stand_in->story->tell(kind, 0, data.data, data.count, "%s", head);
+}
+
 uint64_t
-adapter_story_command(const struct adapted *adapted, const struct replica_command *command)
+adapter_story_command(struct adapted *adapted, const struct replica_command *command)
 {
     struct story *story = stand_in->story;
-    char place[48];
     uint64_t identity = is_running(adapted) ? identity_of(adapted, command) : 0;
     uint64_t *line = identity ? story->recall(identity) : NULL;
     story->command = 0;
     if (line && *line == 0)
-        story->command = *line = story->tell("apply", 0, command->data.data, command->data.count,
-                                             "%s", name_place(adapted, command->index, place));
+        story->command = *line = tell_request(adapted, "apply", command);
+    adapted->story_line = story->command;
     return line ? *line : 0;
 }
 
 uint64_t
 adapter_story_query(const struct adapted *adapted, const struct replica_command *query)
 {
-    char place[48];
-    if (!is_running(adapted))
-        return 0;
-    return stand_in->story->tell("query", 0, query->data.data, query->data.count, "%s",
-                                 name_place(adapted, query->index, place));
+    return is_running(adapted) ? tell_request(adapted, "query", query) : 0;
+}
+
+/* The rows of a transaction follow its last command in this partition. */
+void
+adapter_story_rows(struct adapted *adapted, const struct table_guard *guard)
+{
+    struct wire_writer *journal = adapted->adapter->journal;
+    bool is_undone = guard->undo && adapter_undo_cause(guard) != UNDO_NONE;
+    if (journal && is_undone)
+        table_change_put(journal, (struct table_change){TABLE_CHANGE_UNDONE});
+    if (is_undone || !guard->lists_replaced || !adapted->adapter->extras.schema)
+        return;
+    if (journal) {
+        wire_put_raw(journal, guard->changes->data, guard->changes->count);
+        return;
+    }
+    struct wire_reader in = wire_reader_of(guard->changes->data, guard->changes->count);
+    for (struct table_change row; adapted->story_line && typed_next_row(&in, &row);) {
+        char head[HEAD_BYTES];
+        typed_text_row(TYPED_TEXT(head), &row);
+        stand_in->story->tell("row", adapted->story_line, row.value.data, row.value.count, "%s",
+                              head);
+    }
 }
 
 void

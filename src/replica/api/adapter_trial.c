@@ -232,7 +232,7 @@ make_change(struct adapted *adapted, const struct table_change *change)
     case TABLE_CHANGE_RECORD:
         (void)adapter_feed_emit(adapted, key, value);
         break;
-    case TABLE_CHANGE_BEFORE:
+    default:
         break;
     }
 }

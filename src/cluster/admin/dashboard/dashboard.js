@@ -3,7 +3,7 @@
 // no other panel, and each panel says when it is loading, old or failed.
 
 import { ask, findCluster, shownBase } from "./api.js";
-import { forgetKeys, openKeys } from "./keys.js";
+import { forgetKeys, openKeys, openRows } from "./keys.js";
 import { login, onDenied } from "./login.js";
 import { forget, showCharts, showContended, showEvents, showMoves, showOverview, showSlow, state } from "./overview.js";
 import { byId, clock, element, fill, poll, setText, sleep } from "./view.js";
@@ -12,6 +12,8 @@ const POLL_MS = 1000;
 const WAIT_MS = 100;
 const EVENT_COUNT = 50;
 const VERDICTS = { ok: ["ok", "Healthy"], degraded: ["warning", "Degraded"], unavailable: ["critical", "Unavailable"] };
+
+const showsCommands = (cluster) => cluster.is_store || cluster.is_typed;
 
 async function until(condition) {
   while (!condition()) await sleep(WAIT_MS);
@@ -42,8 +44,9 @@ async function loadCluster() {
     cluster.failures_tolerated);
   setText("name", cluster.name);
   setText("source", `as node ${cluster.node} sees it, at ${clock(state.seenAt)}`);
-  // The slow log and the key browser are the store's; another service has only the overview.
-  for (const link of document.querySelectorAll("nav a")) link.hidden = !cluster.is_store && link.hash !== "#overview";
+  const views = { "#overview": true, "#slow-log": showsCommands(cluster), "#keys": cluster.is_store, "#rows": cluster.is_typed };
+  for (const link of document.querySelectorAll("nav a")) link.hidden = !views[link.hash];
+  byId("slow-hint").hidden = !cluster.is_store;
   byId("content").hidden = false;
   return showOverview();
 }
@@ -115,21 +118,22 @@ const loadChange = field("change", "members", (members) => members.change);
 follow("events", always, loadEvents, showEvents);
 follow("history", always, field("samples", "cluster/history", (history) => history.samples), showCharts);
 follow("map", hasMap, field("map", "partitions", (map) => map), showOverview);
-follow("slow", (cluster) => cluster.is_store, field("slow", "slow-commands", (list) => list.commands), showSlow);
-follow("contended", (cluster) => cluster.is_store && hasMap(cluster), field("contended", "contended-keys", (list) => list.keys),
-  showContended);
+follow("slow", showsCommands, field("slow", "slow-commands", (list) => list.commands), showSlow);
+follow("contended", (cluster) => cluster.is_typed || (cluster.is_store && hasMap(cluster)),
+  field("contended", "contended-keys", (list) => list.keys), showContended);
 // Only a leader knows of a change of members.
 follow("change", always, (base) => (state.cluster.leader ? loadChange(base) : { change: null }), showMoves);
 
 // ---- the views ----
 
 function showView() {
-  const wanted = ["#slow-log", "#keys"].includes(location.hash) ? location.hash : "#overview";
+  const wanted = ["#slow-log", "#keys", "#rows"].includes(location.hash) ? location.hash : "#overview";
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = link.hash === wanted ? "page" : null;
     byId(`${link.hash.slice(1)}-view`).hidden = link.hash !== wanted;
   }
   if (wanted === "#keys") openKeys();
+  if (wanted === "#rows") openRows();
   if (wanted === "#overview") showCharts();
 }
 

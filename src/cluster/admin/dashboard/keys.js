@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
-// The key browser. It asks only the node that served the page, because other members let a page do
-// no more than an observer. Keys and values reach the page only as text nodes.
+// The browsers of the store's keys and of a typed service's rows. They ask only the node that served the
+// page, because other members let a page do no more than an observer.
+// Keys and values reach the page only as text nodes.
 
 import { ask, otherBases, runs } from "./api.js";
 import { offerLogin } from "./login.js";
@@ -59,6 +60,7 @@ async function browse(path) {
 
 // The API words a refusal for programs, with the names of operations, headers and error codes.
 function describeRefusal({ message }) {
+  if (location.hash === "#rows") return "You may not browse rows. Sign in as an admin.";
   if (message.includes("needs the role")) {
     return "You may not browse keys. Sign in as a user who may read them, or with an admin's token.";
   }
@@ -70,20 +72,21 @@ function describeRefusal({ message }) {
 function explain(error) {
   if (error.denied) return [describeRefusal(error)];
   if (error.status < 500) return [error.message];
-  const links = otherBases().flatMap((base) => [" ", Object.assign(element("a", "", base), { href: `${base}#keys` })]);
+  const links = otherBases().flatMap((base) => [" ", Object.assign(element("a", "", base), { href: base + location.hash })]);
   return [`${error.message.replace(/^[A-Z]{4,} /, "")}. Trying again.`,
-    ...links.length ? [" Keys come only from the node that served the page, so you can also open another node's page:", ...links] : []];
+    ...links.length ? [" Keys and rows come only from the node that served the page, so you can also open another node's page:", ...links] : []];
 }
 
 // Cursors lead only forwards, so a pager remembers those of the pages before.
 function pager(id, operation, show) {
   const [previous, next] = byId(`${id}-pager`).querySelectorAll("button");
+  const view = byId(id).closest("#content > div");
   let [query, cursors, following, turn] = [{}, [], null, 0];
   function say(tone, ...words) {
     byId(`${id}-note`).className = `note ${tone}`;
     const hadFocus = byId(`${id}-note`).contains(document.activeElement);
     fill(byId(`${id}-note`), words);
-    if (hadFocus && document.activeElement === document.body) byId("search").querySelector("button").focus();
+    if (hadFocus && document.activeElement === document.body) view.querySelector("form button").focus();
   }
   // A button that is really disabled would lose the keyboard's focus.
   function offer(goesBack, goesOn) {
@@ -106,9 +109,9 @@ function pager(id, operation, show) {
     Object.assign(byId(id), { hidden: Boolean(page.error), className: "sheet", scrollTop: 0 });
     if (!page.error) return say(page.missing_partitions?.length ? "warning" : "", show(page, query));
     say("critical", ...explain(page.error));
-    if (page.error.denied && operation === "keys") offerLogin();
+    if (page.error.denied && operation !== "value") offerLogin();
     if (page.error.status < 500) return;
-    sleep(RETRY_MS).then(() => mine === turn && !byId("keys-view").hidden && load(wanted, true));
+    sleep(RETRY_MS).then(() => mine === turn && !view.hidden && load(wanted, true));
   }
   previous.addEventListener("click", () => previous.ariaDisabled === "false" && load(cursors.slice(0, -1)));
   next.addEventListener("click", () => next.ariaDisabled === "false" && load([...cursors, following]));
@@ -188,11 +191,40 @@ function closeValue() {
   showValue(null, "Choose a key.");
 }
 
+// ---- a typed service's rows ----
+
+const showRows = pager("row-list", "rows", ({ rows, skips }) => {
+  const cell = (text) => element("td", "", element("code", "", text));
+  byId("row-list").replaceChildren(table(["Key", "Value"], rows.map(({ key, value }) => element("tr", "", cell(key), cell(value)))));
+  byId("row-list").hidden = !rows.length;
+  if (skips) return "The next page omits further rows whose keys begin like the last one.";
+  if (rows.some((row) => row.cut)) return "Long values are cut. The command skein rows with --limit 1 shows more of one.";
+  return rows.length ? "" : "No rows match.";
+});
+
+// Without the list of tables, the request for rows fails alike, and the pager explains that.
+export async function openRows() {
+  const { table: select, key } = byId("row-search").elements;
+  if (!select.length) {
+    const { tables = [], error } = await browse("tables");
+    select.replaceChildren(...tables.map((one) => new Option(`${one.name} [${one.key.join(", ")}]`, one.name)));
+    if (!tables.length && !error) return showRows(null, "This service has no tables.");
+    if (error && !(error.status < 500)) {
+      sleep(RETRY_MS).then(() => location.hash === "#rows" && openRows());
+      return showRows(null, explain(error)[0]);
+    }
+  }
+  return showRows({ table: select.value || "unknown", key: key.value });
+}
+
 // The pattern goes too, because it may be the name of a key.
 export function forgetKeys() {
   byId("search").reset();
   closeValue();
   showKeys(null, "");
+  byId("row-search").reset();
+  byId("row-search").elements.table.replaceChildren();
+  showRows(null, "");
 }
 
 export function openKeys() {
@@ -203,7 +235,10 @@ export function openKeys() {
 byId("search").elements.db.append(...Array.from({ length: 16 }, (_, db) => new Option(`db ${db}`, db)));
 byId("search").elements.type.append(...Object.keys(TONES).map((type) => new Option(type)));
 for (const select of byId("search").querySelectorAll("select")) select.addEventListener("change", openKeys);
-byId("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  openKeys();
-});
+byId("row-search").elements.table.addEventListener("change", openRows);
+for (const [id, open] of [["search", openKeys], ["row-search", openRows]]) {
+  byId(id).addEventListener("submit", (event) => {
+    event.preventDefault();
+    open();
+  });
+}

@@ -31,13 +31,11 @@ static bool
 read_cursor(const char *text, struct partition_strays *strays)
 {
     uint8_t bytes[CURSOR_BYTES_MAX] = {0};
-    size_t count = 0;
-    for (; count < sizeof bytes && hex_digit(text[0]) >= 0 && hex_digit(text[1]) >= 0; text += 2)
-        bytes[count++] = (uint8_t)(hex_digit(text[0]) * 16 + hex_digit(text[1]));
+    size_t count = hex_read(text, bytes, sizeof bytes);
     strays->slot = (uint32_t)wire_load(bytes, 2);
     strays->from_bytes = count > 2 ? count - 2 : 0;
     memcpy(strays->from, bytes + 2, strays->from_bytes);
-    return !text[0] && strays->slot < SKEIN_PARTITION_SLOT_COUNT;
+    return !text[2 * count] && strays->slot < SKEIN_PARTITION_SLOT_COUNT;
 }
 
 static json_t *

@@ -1,12 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Standbys, certificates, slow commands and the key browser (insight.h). */
 #include <errno.h>
+#include <stdio.h>
 
+#include "base/text/hex.h"
 #include "cluster/admin/internal.h"
 #include "net/addr.h"
+#include "replica/api/activity.h"
+#include "replica/api/adapter.h"
 #include "skein/cluster.h"
 
 #define STANDBY_COUNT_MAX 256
+#define CONTENDED_COUNT 10u
 
 void
 admin_use_store(struct skein_admin *admin, const struct admin_store *store)
@@ -68,12 +73,69 @@ admin_describe_standbys(struct skein_admin *admin)
     return list;
 }
 
+static json_t *
+describe_slow(const struct slow_command *slow)
+{
+    json_t *entry = json_pack("{s:I,s:s,s:i,s:I,s:s,s:I}", "time_ms", (json_int_t)slow->time_ms,
+                              "command", slow->name, "more", (int)slow->more_count, "total_us",
+                              (json_int_t)(slow->took_ns / 1000), "cause", slow->cause, "other_us",
+                              (json_int_t)((slow->took_ns - slow->stages.total_ns) / 1000));
+    for (size_t i = 0; i < TRACE_STAGE_COUNT; i++) {
+        char name[32];
+        snprintf(name, sizeof(name), "%s_us", trace_stage_names[i]);
+        json_object_set_new(entry, name, json_integer((json_int_t)(slow->stages.ns[i] / 1000)));
+    }
+    json_object_set_new(entry, "partitions", json_integer(slow->transaction.partition_count));
+    json_object_set_new(entry, "conflicts", json_integer(slow->transaction.conflict_count));
+    return entry;
+}
+
+void
+admin_report_slow(json_t *report, const struct slow_command *commands, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++)
+        json_array_append_new(json_object_get(report, "slow_commands"),
+                              describe_slow(&commands[i]));
+}
+
+void
+admin_report_contended(json_t *report, const struct txn_contention *sum)
+{
+    if (sum->count > 0)
+        json_object_set_new(report, "contended_keys", json_array());
+    for (uint32_t i = 0; i < sum->count && i < CONTENDED_COUNT; i++) {
+        const struct txn_contended_key *key = &sum->keys[i];
+        json_array_append_new(json_object_get(report, "contended_keys"),
+                              json_pack("{s:o,s:b,s:I}", "hex",
+                                        admin_json_hex(key->name.data, key->name.count), "cut",
+                                        key->name.is_cut, "waits", (json_int_t)key->wait_count));
+    }
+}
+
+const struct adapter *
+admin_typed_machine(const struct skein_admin *admin)
+{
+    const struct adapter *machine = admin->insight.service.machine;
+    return machine && machine->extras.schema ? machine : NULL;
+}
+
+void
+admin_report_activity(const struct skein_admin *admin, json_t *report)
+{
+    if (!admin_typed_machine(admin))
+        return;
+    struct activity_view *view = activity_view(admin_typed_machine(admin)->activity);
+    admin_report_slow(report, view->slow, view->slow_count);
+    admin_report_contended(report, &view->contention);
+    mem_free(view);
+}
+
 /* The last report of a node that is down is included, because it may show why the node failed. */
 void
 admin_list_slow_commands(struct admin_call *call)
 {
     struct node_list nodes;
-    if (!call->admin->insight.store) {
+    if (!call->admin->insight.store && !admin_typed_machine(call->admin)) {
         admin_fail(call, 409, "unsupported", "this service keeps no list of slow commands");
         return;
     }
@@ -104,7 +166,8 @@ browse(struct admin_call *call, bool is_value)
         .args = call->args, .client = call->client, .deadline_ns = call->deadline_ns};
     char holder[2 * ACCESS_NAME_BYTES];
     if (!store) {
-        admin_fail(call, 409, "unsupported", "this service has no keys to browse");
+        admin_fail(call, 409, "unsupported", "this service has no keys to browse%s",
+                   admin_typed_machine(call->admin) ? "; see its rows with: skein rows" : "");
         return;
     }
     if (caller->kind == ADMIN_BY_PASSWORD || caller->kind == ADMIN_BY_TOKEN) {
@@ -139,16 +202,45 @@ admin_browse_value(struct admin_call *call)
     browse(call, true);
 }
 
-/* Dashboards poll this every second, so a caller without rights gets an empty list, not a
- * refusal. */
+json_t *
+admin_sum_contended(const json_t *entries, bool (*may_read)(const void *arg, struct bytes key),
+                    const void *arg)
+{
+    struct txn_contention *sum = mem_zalloc(2 * sizeof(*sum)), *sorted = sum + 1;
+    json_t *keys = json_array();
+    char text[TXN_KEY_NAME_TEXT_BYTES];
+    for (size_t i = 0; i < json_array_size(entries); i++) {
+        const json_t *entry = json_array_get(entries, i);
+        uint8_t name[TXN_KEY_NAME_BYTES + 1] = {0};
+        size_t count = hex_read(admin_text(entry, "hex"), name, TXN_KEY_NAME_BYTES);
+        /* One more byte stands for the rest. */
+        const struct bytes key = bytes_borrow(name, count + admin_is_true(entry, "cut"));
+        if (!may_read || may_read(arg, key))
+            txn_contention_note(sum, key, (uint64_t)admin_integer(entry, "waits"), skein_now_ns());
+    }
+    txn_contention_add(sorted, sum, skein_now_ns());
+    for (uint32_t i = 0; i < sorted->count && i < CONTENDED_COUNT; i++)
+        json_array_append_new(keys, json_pack("{s:s,s:I}", "key",
+                                              txn_key_name_text(&sorted->keys[i].name, text),
+                                              "waits", (json_int_t)sorted->keys[i].wait_count));
+    mem_free(sum);
+    return json_pack("{s:o}", "keys", keys);
+}
+
+/* The store omits the keys that the caller may not read. A service has no rules for single keys, so
+ * it shows them to admins, and refuses everybody else. */
 void
 admin_list_contended_keys(struct admin_call *call)
 {
     const struct admin_store *store = call->admin->insight.store;
     const struct admin_caller *caller = &call->caller;
     struct node_list nodes;
-    if (!store) {
+    if (!store && !admin_typed_machine(call->admin)) {
         admin_fail(call, 409, "unsupported", "this service keeps no list of contended keys");
+        return;
+    }
+    if (!store && caller->role < SKEIN_ROLE_ADMIN) {
+        admin_fail(call, 403, "forbidden", "listing a service's keys needs the role admin");
         return;
     }
     json_t *all = json_array();
@@ -166,12 +258,15 @@ admin_list_contended_keys(struct admin_call *call)
         browse.user = admin_caller_user(call, holder);
     }
     admin_nodes(call->admin, &nodes);
-    for (uint32_t i = 0; may_browse && i < nodes.count; i++) {
+    for (uint32_t i = 0; (may_browse || !store) && i < nodes.count; i++) {
         const json_t *report = admin_report_of(call->admin, node_list_at(&nodes, i), true);
         json_array_extend(all, json_object_get(report, "contended_keys"));
     }
-    int rc =
-        json_array_size(all) > 0 ? store->browse_contended(call->admin->options.arg, &browse) : 0;
+    int rc = 0;
+    if (!store)
+        browse.result = admin_sum_contended(all, NULL, NULL);
+    else if (json_array_size(all) > 0)
+        rc = store->browse_contended(call->admin->options.arg, &browse);
     json_decref(all);
     if (rc < 0 && rc != -EACCES)
         admin_fail_with(call, rc, browse.why);

@@ -20,6 +20,7 @@
 #include "core/failure.h"
 #include "core/smp/call.h"
 #include "core/story.h"
+#include "replica/api/activity.h"
 #include "replica/api/api.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
@@ -139,6 +140,8 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
         partition_run_strays(machine, body_of(command->data), false, reply);
     } else if (has_kind(command->data, COMMAND_LOAD)) {
         partition_run_load(machine, body_of(command->data), false, reply);
+    } else if (has_kind(command->data, COMMAND_ROWS)) {
+        partition_run_rows(machine, body_of(command->data), reply);
     }
 }
 
@@ -650,6 +653,8 @@ partition_api_placed_request(struct skein_partitions *node,
                                 .session = request->session,
                                 .sequence = request->session ? request->sequence : 0};
     uint64_t began_ns = skein_coarse_now_ns();
+    struct activity_measure measure;
+    activity_begin(node->handle.adapter.activity, &measure);
     struct partition_api_passage passage = {.is_stale = request->level == SKEIN_READ_STALE};
     int rc = request->write ? check_write(node, &keys) : 0;
     if (rc == 0)
@@ -674,6 +679,7 @@ partition_api_placed_request(struct skein_partitions *node,
         rc = adapter_undo_error(adapter_take_answer(&node->handle.adapter, &call.reply));
     if (rc == 0 && !request->write)
         rc = check_read(node, &keys);
+    activity_end(&measure, bytes_borrow(request->command, request->command_bytes));
     if (node->observe)
         node->observe(node->observer_arg, request->write, began_ns, rc);
     if (rc < 0 && story_is_on())
@@ -754,10 +760,13 @@ skein_partitions_read_all(struct skein_partitions *node, const void *command, si
     struct visitor visitor = {visit, arg, &node->handle.adapter};
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = partition_api_wrap(command, count)};
+    struct activity_measure measure;
+    activity_begin(node->handle.adapter.activity, &measure);
     int rc = partition_api_pass(node, NULL, deadline_ns);
     if (rc == 0)
         rc = partition_route_all(partition_host_shard(node->host), &call, visit_reply, &visitor,
                                  deadline_ns);
+    activity_end(&measure, bytes_borrow(command, count));
     bytes_unref(&call.command);
     if (rc == 0 && visitor.is_unconverted)
         return adapter_undo_error(UNDO_UNCONVERTED);
@@ -791,10 +800,13 @@ partition_api_placed_read_all(struct skein_partitions *node, struct bytes query,
     struct placed_visitor visitor = {visit, arg, &node->handle.adapter};
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = wrap(COMMAND_PLACED, query.data, query.count)};
+    struct activity_measure measure;
+    activity_begin(node->handle.adapter.activity, &measure);
     int rc = partition_api_pass(node, NULL, deadline_ns);
     if (rc == 0)
         rc = partition_route_all(partition_host_shard(node->host), &call, visit_placed_reply,
                                  &visitor, deadline_ns);
+    activity_end(&measure, query);
     bytes_unref(&call.command);
     return rc == 0 && visitor.lacks_edition ? -SKEIN_EFORMAT : api_note_outage(rc);
 }

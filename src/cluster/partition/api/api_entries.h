@@ -4,8 +4,8 @@
 
 #include "base/bytes.h"
 
-/* An operator's access to the entries of a service that has a routing_key. Both functions suspend,
- * and return -SKEIN_EFORMAT while a partition's nodes are too old. */
+/* An operator's access to the entries of a service. The functions with a deadline or a timeout
+ * suspend, and return -SKEIN_EFORMAT while a partition's nodes are too old. */
 
 struct adapter;
 struct partition_shard;
@@ -56,5 +56,31 @@ struct partition_entries {
  * to repeat. **Returns** a verdict, or an error of partition_route. */
 int partition_load_entries(struct partition_shard *shard, const struct partition_entries *load,
                            uint64_t timeout_ns) SKEIN_MUST_CHECK;
+
+#define PARTITION_ROW_COUNT_MAX 200u
+#define PARTITION_ROW_KEY_BYTES 2048u
+
+/* A page of the rows of any table's machine whose keys begin with `prefix`, in their order. */
+struct partition_rows {
+    struct bytes prefix;
+    uint32_t count_max, value_bytes_max; /* a longer value is cut */
+    /* Where the page begins after the prefix, and then the next page. Empty after the last. */
+    uint8_t from[PARTITION_ROW_KEY_BYTES];
+    size_t from_bytes;
+
+    /* The results begin as zeros. A key lacks the prefix, and is cut like `from`. */
+    struct partition_row {
+        struct bytes key, value;
+    } rows[2 * (PARTITION_ROW_COUNT_MAX + 1)];
+    uint32_t count;
+    bool skips; /* `from` lies after further rows, whose cut keys equal that of the last */
+    bool is_refused;
+};
+
+/* partition_read_rows - fill @page from all partitions. Call partition_rows_deinit in any case.
+ * **Returns** as partition_route_all. */
+int partition_read_rows(struct partition_shard *shard, struct partition_rows *page,
+                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
+void partition_rows_deinit(struct partition_rows *page);
 
 #endif

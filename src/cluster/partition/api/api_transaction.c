@@ -17,6 +17,7 @@
 #include "cluster/partition/api/commands.h"
 #include "cluster/partition/internal.h"
 #include "core/failure.h"
+#include "replica/api/activity.h"
 #include "replica/locks/locks.h"
 #include "replica/session/sessions.h"
 #include "skein/shard.h"
@@ -42,6 +43,7 @@ struct skein_transaction {
     void *arg;
     uint64_t session, sequence;
     int result; /* the return value of the transaction's body */
+    struct activity_measure measure;
 
     /* The current attempt. */
     struct txn *txn;
@@ -276,6 +278,12 @@ commit(struct skein_transaction *transaction)
     return rc;
 }
 
+static struct bytes
+query_of(const struct check *check)
+{
+    return bytes_borrow(check->query.data + 1, check->query.count - 1);
+}
+
 /* Takes the checks' new replies. **Returns** -SKEIN_EAGAIN if any has changed. */
 static int
 compare_replies(struct skein_transaction *transaction)
@@ -286,6 +294,8 @@ compare_replies(struct skein_transaction *transaction)
         struct bytes now = txn_take_reply(check->part);
         if (is_same(now, check->reply))
             continue;
+        if (rc == 0)
+            activity_note_conflict(transaction->adapter->activity, query_of(check));
         bytes_unref(&check->reply);
         check->reply = bytes_copy(now.data, now.count);
         rc = -SKEIN_EAGAIN;
@@ -396,13 +406,37 @@ lock_and_repeat(struct skein_transaction *transaction)
 {
     for (size_t i = 0; i < transaction->check_count; i++) {
         struct check *check = &transaction->checks[i];
-        check->part =
-            want(transaction, bytes_borrow(check->query.data + 1, check->query.count - 1), false);
+        check->part = want(transaction, query_of(check), false);
         if (!check->part)
             return transaction->status;
     }
     int rc = lock_and_check(transaction);
     return transaction->is_outdated ? 0 : rc;
+}
+
+/* If another transaction's lock has kept @request out, shows its key to the operator. */
+static bool
+note_if_blocked(const struct skein_transaction *transaction, struct bytes request)
+{
+    const uint64_t blocked = transaction->txn->blocked_hash;
+    const void *key = NULL;
+    size_t key_bytes = CALLBACK(transaction->options->key_of(request.data, request.count, &key));
+    if (!key || (blocked != txn_key_hash(key, key_bytes) &&
+                 blocked != partition_scope_hash(transaction->adapter, key, key_bytes)))
+        return false;
+    activity_note_conflict(transaction->adapter->activity, request);
+    return true;
+}
+
+static void
+note_blocked_key(const struct skein_transaction *transaction)
+{
+    struct wire_reader in = wire_reader_of(transaction->writes.data, transaction->writes.count);
+    bool is_done = !transaction->adapter->activity || transaction->txn->blocked_hash == TXN_ALL;
+    while (!is_done && wire_left(&in) > 0)
+        is_done = note_if_blocked(transaction, txn_get_list(&in));
+    for (size_t i = 0; !is_done && i < transaction->check_count; i++)
+        is_done = note_if_blocked(transaction, query_of(&transaction->checks[i]));
 }
 
 static int
@@ -426,11 +460,31 @@ attempt(struct txn *txn, void *arg)
         rc = run_body(transaction);
     if (rc == -SKEIN_EAGAIN && transaction->is_outdated) {
         txn->coordinator->stats.conflicts++;
+        transaction->measure.transaction.conflict_count++;
         txn->locks_first = true;
         rc = run_body(transaction);
     }
+    note_blocked_key(transaction);
+    transaction->measure.transaction.partition_count = (uint32_t)txn->part_count;
     partition_map_unref(transaction->map);
     return rc;
+}
+
+/* A slow transaction is listed under its first write, or else its first read. */
+static void
+end_measure(struct skein_transaction *transaction)
+{
+    struct wire_reader in = wire_reader_of(transaction->writes.data, transaction->writes.count);
+    size_t count = transaction->check_count;
+    struct bytes first = count > 0 ? query_of(transaction->checks) : (struct bytes){0};
+    for (; wire_left(&in) > 0; count++) {
+        const struct bytes write = txn_get_list(&in);
+        if (count == transaction->check_count)
+            first = write;
+    }
+    transaction->measure.more_count = count > 0 ? (uint32_t)count - 1 : 0;
+    transaction->measure.transaction.conflict_count += transaction->txn->conflict_count;
+    activity_end(&transaction->measure, first);
 }
 
 static int
@@ -447,7 +501,9 @@ transact(struct skein_partitions *node, struct skein_transaction *transaction, u
         return rc;
     struct txn txn = {.coordinator = partition_coordinator(transaction->shard),
                       .deadline_ns = deadline_ns};
+    activity_begin(transaction->adapter->activity, &transaction->measure);
     rc = txn_run(&txn, attempt, transaction);
+    end_measure(transaction);
     if (transaction->session && (rc >= 0 || rc == -SKEIN_EREPEATED))
         partition_session_used(transaction->shard, transaction->session);
     free_checks(transaction->checks, transaction->check_count);

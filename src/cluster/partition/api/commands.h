@@ -30,7 +30,11 @@ enum command_kind {
      * u8 whether they must add no data | (list with a command)* -> u8 enum undo_cause */
     COMMAND_TRY,
     /* A user's query, whose reply ends with adapter_put_place. */
-    COMMAND_PLACED
+    COMMAND_PLACED,
+    /* A query for the first rows whose keys begin with a prefix. The reply's keys lack that.
+     * u32 count | u32 the most bytes of a value | list with the prefix | where to begin after it
+     * -> u8 COMMAND_ROWS | (list with a key | list with a value)* */
+    COMMAND_ROWS
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
@@ -89,6 +93,11 @@ void partition_run_strays(struct adapted *adapted, struct bytes body, bool remov
                           struct wire_writer *reply);
 void partition_run_load(struct adapted *adapted, struct bytes body, bool writes,
                         struct wire_writer *reply);
+
+/* ---- api_rows.c ---- */
+
+/* partition_run_rows - answer a COMMAND_ROWS, without its first byte. */
+void partition_run_rows(struct adapted *adapted, struct bytes body, struct wire_writer *reply);
 
 /* ---- transport/route.c ---- */
 
