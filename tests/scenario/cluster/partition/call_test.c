@@ -616,11 +616,20 @@ PARTITION_SCENARIO(end_in_time, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     EXPECT(end_call(&in_session, NULL) == -SKEIN_EUNKNOWN && in_session.took_ms >= 4000);
 }
 
+/* Makes the table of nodes follow a map that was changed in place, and so kept its epoch. */
+static void
+list_again(struct partition_shard *shard)
+{
+    peer_table_set_cluster(shard->mesh.table, &(struct peer_cluster){0});
+    partition_list_nodes(shard);
+}
+
 static int64_t
 dial_a_moved_member(void *arg)
 {
     struct partition_shard *shard = partition_host_shard(arg);
     partition_map_node(shard->map, 3)->peer.addr.port++;
+    list_again(shard);
     EXPECT(!mesh_connected(shard, 3));
     sleep_ms(500);
     EXPECT(mesh_connected(shard, 3));
@@ -797,10 +806,12 @@ PARTITION_SCENARIO(end_outbound_connections, {1, .manual = true}, SKEIN_PARTITIO
     begin_call(&caller, call, 5000);
     EXPECT(queue->up && !queue->has_failed);
     partition_map_node(shard->map, holder)->flags = PARTITION_NODE_GONE;
+    list_again(shard);
     partition_note(shard, holder, bytes_borrow("note", 4), (struct bytes){0});
     sleep_ms(5);
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->stream);
     partition_map_node(shard->map, holder)->flags = 0;
+    list_again(shard);
     increment_all();
 }
 
