@@ -326,6 +326,19 @@ rot(struct transcript *transcript, const struct transcript_words *words)
     mem_arena_set_current(arena);
 }
 
+/* Reports the bytes of the IP packets that a machine has sent and received since the last such
+ * statement, or since any `line`. The first one in a run starts the count. */
+static void
+show_traffic(struct transcript *transcript, const struct transcript_words *words)
+{
+    struct mem_arena *previous = mem_arena_set_current(NULL); /* the world frees its lines */
+    struct sim_line_stats *stats =
+        sim_line_stats(transcript->world->net, host_of(transcript, words, 1)->number);
+    mem_arena_set_current(previous);
+    transcript_print(transcript, "bytes=%" PRIu64, stats->sent_bytes + stats->received_bytes);
+    stats->sent_bytes = stats->received_bytes = 0;
+}
+
 /* Reports the machine's use of resources. The memory is the current amount, and all other figures
  * cover the time since the previous "usage" statement. */
 static void
@@ -406,6 +419,7 @@ const struct transcript_verb transcript_trouble_verbs[] = {{"isolate", 2, isolat
                                                            {"copy", 4, copy},
                                                            {"rot", 4, rot},
                                                            {"usage", 2, show_usage},
+                                                           {"traffic", 2, show_traffic},
                                                            {"fill", 3, fill_disk},
                                                            {"disk", 3, size_disk},
                                                            {"break-after", 3, break_disk_later},
