@@ -104,6 +104,19 @@ silence_on_pre_vote(struct replica *replica)
         depose(replica, leader);
 }
 
+/* Whether a leader that is still heard should be abandoned once more. Its followers may reach their
+ * verdicts a heartbeat apart, and then miss each other at the first attempt. The attempts end after
+ * an election timeout, because this follower may be the only one that the leader cannot hear. */
+static bool
+is_newly_silent(const struct host *host, const struct peer *leader, uint64_t now_ns)
+{
+    if (!leader->silence.is_noticed)
+        return false;
+    uint64_t since_ns = peer_table_silent_since_ns(host->driver->peer_table, leader->node);
+    return since_ns != SKEIN_NEVER &&
+           now_ns < since_ns + host->options.election_ticks * host->options.tick_ns;
+}
+
 void
 silence_tick_group(struct replica *replica, uint64_t now_ns)
 {
@@ -119,9 +132,13 @@ silence_tick_group(struct replica *replica, uint64_t now_ns)
     uint64_t asked_ns = follower_reads_asked_ns(replica);
     if (leader && asked_ns != 0)
         (void)peer_table_await(table, leader->node, asked_ns);
-    if (!leader || raft_asleep(replica->raft) ||
-        now_ns < replica->leader_heard_ns + heartbeat_patience_ns(host))
+    if (!leader || raft_asleep(replica->raft))
         return;
+    if (now_ns < replica->leader_heard_ns + heartbeat_patience_ns(host)) {
+        if (is_newly_silent(host, leader, now_ns))
+            depose(replica, leader);
+        return;
+    }
     if (now_ns >= peer_table_heard_ns(table, leader->node) + host->options.tick_ns / 2)
         peer_table_ping(table, leader->node);
     if (peer_table_is_silent(table, leader->node))
