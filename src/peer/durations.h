@@ -80,6 +80,11 @@ _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
 /* How long a node that stops waits for its last messages to be acknowledged. */
 #define PEER_LINGER_NS (PEER_UNIT_NS / 10)
 
+/* How often the addresses that were learnt are compared with their file, and the pause after that
+ * file could not be written. Only the next start reads it, so neither is urgent. */
+#define PEER_ADDRESSES_LOOK_NS PEER_UNIT_NS
+#define PEER_ADDRESSES_RETRY_NS (PEER_MEMORY_NS / 10)
+
 /* A connection is dead once it has delivered nothing for this long. The kernel probes an idle
  * connection from PEER_TCP_IDLE_NS on, at intervals of PEER_TCP_PROBE_NS. */
 #define PEER_DEAD_NS (10 * PEER_UNIT_NS)

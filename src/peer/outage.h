@@ -2,13 +2,12 @@
 #ifndef PEER_OUTAGE_H
 #define PEER_OUTAGE_H
 
+#include "peer/durations.h"
 #include "skein/log.h"
 #include "skein/shard.h"
 
 /* How a dialler logs a peer that it cannot reach. A restart breaks and refuses connections, so
  * those failures are worth a warning only once they have outlasted one. */
-
-#define LINK_OUTAGE_NS UINT64_C(30000000000)
 
 /* Zeroed while the peer is connected. */
 struct link_outage {
@@ -28,7 +27,7 @@ static inline bool
 link_outage_is_due(struct link_outage *outage)
 {
     if (outage->due_ns == 0)
-        outage->due_ns = skein_deadline_in(LINK_OUTAGE_NS);
+        outage->due_ns = skein_deadline_in(PEER_RESTART_NS);
     if (skein_now_ns() < outage->due_ns)
         return false;
     outage->due_ns = SKEIN_NEVER;

@@ -5,36 +5,19 @@
 #include "base/assert.h"
 #include "base/mutation.h"
 #include "base/units.h"
+#include "peer/durations.h"
 #include "skein/shard.h"
-
-/* The minimum delay that counts as an outage. Schedulers and CPU quotas can delay a healthy process
- * for this long, whatever the election timeout. */
-#define OUTAGE_NS_MIN (500 * MS_NS)
-/* The minimum unit of time. A peer needs time for its disk and its other work, however near it
- * is. */
-#define UNIT_NS_MIN SECOND_NS
-/* The manual advises an election timeout of at least this many round trips. */
-#define ROUND_TRIPS_PER_ELECTION 5u
-/* A unit of time lasts at least this many round trips, so that it covers opening a connection with
- * TLS (three round trips) and a read barrier at a follower (up to four more). */
-#define ROUND_TRIPS_PER_UNIT 8u
-/* A follower's read barrier takes two round trips, and may wait as long for the one before it. The
- * fifth is for the work at both ends, and for a round trip that is longer than its estimate. */
-#define ROUND_TRIPS_PER_BARRIER 5u
-/* The keepalive interval of a quiet cluster. Home routers forget an idle UDP mapping after 30 s,
- * and half of that leaves time to repeat a lost packet. */
-#define QUIET_KEEP_ALIVE_NS (15 * SECOND_NS)
 
 uint64_t
 timeout_keep_alive_ns(uint64_t tick_ns)
 {
-    return tick_ns >= SECOND_NS ? QUIET_KEEP_ALIVE_NS : SECOND_NS;
+    return tick_ns >= PEER_KEEP_ALIVE_NS ? PEER_QUIET_KEEP_ALIVE_NS : PEER_KEEP_ALIVE_NS;
 }
 
 static uint64_t
 near_unit_ns(uint64_t election_ns)
 {
-    return amount_max(election_ns, UNIT_NS_MIN);
+    return amount_max(election_ns, PEER_UNIT_NS);
 }
 
 static uint64_t
@@ -42,12 +25,12 @@ unit_ns(uint64_t election_ns, uint64_t round_trip_ns)
 {
     /* Without a measurement, assume the longest round trip that the election timeout suits. */
     if (round_trip_ns == 0)
-        round_trip_ns = election_ns / ROUND_TRIPS_PER_ELECTION;
+        round_trip_ns = election_ns / PEER_ELECTION_ROUND_TRIPS;
     /* Make the unit as long as the election timeout, because the peer may in turn wait for a more
      * distant node. Limit that to 32 round trips, because on a LAN a long election timeout is meant
      * only to tolerate pauses, and should not lengthen other waits. */
-    uint64_t beyond_ns = amount_min(election_ns, 4 * ROUND_TRIPS_PER_UNIT * round_trip_ns);
-    return amount_max(amount_max(UNIT_NS_MIN, beyond_ns), ROUND_TRIPS_PER_UNIT * round_trip_ns);
+    uint64_t beyond_ns = amount_min(election_ns, 4 * PEER_UNIT_ROUND_TRIPS * round_trip_ns);
+    return amount_max(amount_max(PEER_UNIT_NS, beyond_ns), PEER_UNIT_ROUND_TRIPS * round_trip_ns);
 }
 
 uint64_t
@@ -57,7 +40,7 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
         [TIMEOUT_EXCHANGE] = 1, [TIMEOUT_ROUND] = 3,     [TIMEOUT_ANSWER] = 4,
         [TIMEOUT_COMMIT] = 8,   [TIMEOUT_FAILOVER] = 12, [TIMEOUT_OPERATION] = 20,
         [TIMEOUT_ABANDON] = 40};
-    uint64_t outage_ns = amount_max(election_ns, OUTAGE_NS_MIN);
+    uint64_t outage_ns = amount_max(election_ns, PEER_ELECTION_NS);
     if (mutation_on(MUTATION_TIMEOUTS_OF_LAN))
         round_trip_ns = 1;
     /* Cap the sample. No leader could be elected over a longer round trip, so a longer sample must
@@ -66,16 +49,17 @@ timeout_for(enum timeout kind, uint64_t election_ns, uint64_t round_trip_ns)
 
     switch (kind) {
     case TIMEOUT_PING:
-        return outage_ns / 25;
+        return outage_ns / PEER_PINGS_PER_TIMEOUT;
     case TIMEOUT_SILENCE:
-        return amount_max(outage_ns / 5, 4 * round_trip_ns);
+        return amount_max(outage_ns * PEER_SILENCE_PERIODS / PEER_PINGS_PER_TIMEOUT,
+                          PEER_SILENCE_ROUND_TRIPS * round_trip_ns);
     case TIMEOUT_OUTAGE:
         return outage_ns;
     case TIMEOUT_BARRIER:
         return amount_max(unit_ns(election_ns, round_trip_ns) / 2,
-                          ROUND_TRIPS_PER_BARRIER * round_trip_ns);
+                          PEER_BARRIER_ROUND_TRIPS * round_trip_ns);
     case TIMEOUT_LOCKS:
-        return UNIT_NS_MIN / 4 + 2 * ROUND_TRIPS_PER_UNIT * round_trip_ns;
+        return PEER_UNIT_NS / 4 + 2 * PEER_UNIT_ROUND_TRIPS * round_trip_ns;
     case TIMEOUT_COMMAND:
         return 5 * near_unit_ns(election_ns);
     default:

@@ -7,18 +7,9 @@
 #include "net/progress.h"
 #include "net/quic/unacked.h"
 #include "net/stream/borrowed.h"
+#include "peer/durations.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
-
-/* No event reports an acknowledgement, so the stream is polled. The pause grows with the wait. */
-#define LOOK_NS_MIN (MS_NS / 10)
-#define LOOK_NS_MAX (5 * MS_NS)
-/* If two polls are further apart than this, the arrival time of an acknowledgement is unknown. */
-#define GAP_NS_MAX (4 * LOOK_NS_MAX)
-/* A wait longer than STALL_NS means that the reader has stalled, so polling slows down to save
- * CPU. */
-#define STALL_NS (2 * SECOND_NS)
-#define STALL_LOOK_NS (100 * MS_NS)
 
 static int64_t
 unacked_by_quic(void *stream)
@@ -45,7 +36,7 @@ bulk_writer_await(struct bulk_writer *writer, struct skein_stream *stream, size_
             return (ssize_t)count; /* if the stream has failed, the write reports that */
         uint64_t now_ns = skein_now_ns(), waited_ns = now_ns - begun_ns;
         link_flow_ack(&writer->flow, amount_less(writer->written_bytes, (uint64_t)unacked),
-                      now_ns - writer->looked_ns <= GAP_NS_MAX ? now_ns : 0);
+                      now_ns - writer->looked_ns <= PEER_BULK_GAP_NS_MAX ? now_ns : 0);
         writer->looked_ns = now_ns;
         uint64_t bytes = amount_min(count, link_flow_next_bytes(&writer->flow, now_ns));
         if (bytes > 0) {
@@ -55,8 +46,10 @@ bulk_writer_await(struct bulk_writer *writer, struct skein_stream *stream, size_
         }
         if (now_ns >= deadline_ns)
             return -SKEIN_ETIMEDOUT;
-        uint64_t pause_ns = amount_min(LOOK_NS_MIN + waited_ns / 2, LOOK_NS_MAX);
-        int rc = skein_sleep(now_ns + (waited_ns < STALL_NS ? pause_ns : STALL_LOOK_NS));
+        uint64_t pause_ns =
+            amount_min(PEER_BULK_LOOK_NS_MIN + waited_ns / 2, PEER_BULK_LOOK_NS_MAX);
+        int rc = skein_sleep(now_ns +
+                             (waited_ns < PEER_BULK_STALL_NS ? pause_ns : PEER_BULK_STALL_LOOK_NS));
         if (rc < 0)
             return rc;
     }

@@ -7,6 +7,7 @@
 #include "net/quic/relay.h"
 #include "obs/log.h"
 #include "peer/conn/link_tcp_internal.h"
+#include "peer/durations.h"
 #include "skein/group.h"
 #include "skein/shard.h"
 
@@ -14,9 +15,6 @@
  * while a tool or the holder of a ticket only sends requests. */
 #define NODE_BYTES_PER_SECOND (UINT64_C(256) << 20)
 #define GUEST_BYTES_PER_SECOND (UINT64_C(8) << 20)
-/* The timeout for each step of the search for a twin, which is another process with this node's
- * key: first for the relays to answer, and then for the twin. */
-#define TWIN_NS UINT64_C(2000000000)
 
 _Static_assert(REPLICA_RELAYS_MAX <= QUIC_RELAY_COUNT_MAX, "an endpoint takes them all");
 _Static_assert(LINK_KEYED_HELLO_BYTES_MAX <= QUIC_RELAY_CREDENTIAL_BYTES_MAX,
@@ -139,13 +137,13 @@ dial_twin(void *arg)
     if (rc == 0)
         rc = link_relay_use_for_tool(quic, search->relays);
     if (rc == 0)
-        rc = quic_relay_await(quic, skein_deadline_in(TWIN_NS));
+        rc = quic_relay_await(quic, skein_deadline_in(PEER_TWIN_NS));
     if (rc == 0)
-        rc =
-            skein_quic_connect(quic, &twin, LINK_PROTOCOL, &conn, NULL, skein_deadline_in(TWIN_NS));
+        rc = skein_quic_connect(quic, &twin, LINK_PROTOCOL, &conn, NULL,
+                                skein_deadline_in(PEER_TWIN_NS));
     if (rc == 0)
         skein_quic_conn_close(conn);
-    skein_quic_close(quic, skein_deadline_in(TWIN_NS / 10));
+    skein_quic_close(quic, skein_deadline_in(PEER_TWIN_NS / 10));
     skein_tls_close(tls);
     return rc;
 }

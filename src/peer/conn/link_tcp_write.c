@@ -4,6 +4,7 @@
 #include "base/units.h"
 #include "peer/conn/bulk.h"
 #include "peer/conn/link_tcp_internal.h"
+#include "peer/durations.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -15,7 +16,6 @@
  */
 #define BATCH_MAX 128
 #define SEND_BYTES ((size_t)1 << 20)
-#define AFTER_BULK_NS SECOND_NS
 
 struct sending {
     struct iovec iov[2 * BATCH_MAX];
@@ -52,7 +52,7 @@ is_paced(const struct link_tcp_conn *conn, const struct link_tcp_message *messag
 {
     return message->is_bulk ||
            (conn->bulk && message->payload.count > conn->bulk->flow.window.bytes &&
-            skein_now_ns() < conn->bulk->looked_ns + AFTER_BULK_NS);
+            skein_now_ns() < conn->bulk->looked_ns + PEER_AFTER_BULK_NS);
 }
 
 static int

@@ -4,23 +4,15 @@
 #include "base/amount.h"
 #include "base/mutation.h"
 #include "base/units.h"
+#include "peer/durations.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/peer_table.h"
 #include "skein/fiber.h"
 
-/* How long a peer counts as slow after it has answered slightly too late. A slow peer is allowed a
- * whole election timeout to answer. */
-#define SLOW_NS (60 * SECOND_NS)
-/* For how many election timeouts a peer counts as slow after its answer has waited in a queue. */
-#define QUEUED_TIMEOUTS 4u
-/* The round trips allowed for a probe, because the probe or its answer may first need a connection
- * with its handshakes. */
-#define DIAL_ROUND_TRIPS 6u
 #define GRACE_DOUBLINGS_MAX 10u
 /* After a pause in the probing, this many probes must confirm that the path is still mute
  * (peer/liveness/peer_path.h). */
 #define CONFIRMING_COUNT 3u
-#define SAMPLE_KEEP_ALIVES 3u
 
 static uint64_t
 election_ns(const struct peer_path *path)
@@ -72,10 +64,10 @@ note_delay(const struct peer_path *path, uint64_t now_ns)
         now_ns > evidence->last_ns + 2 * path->tick_ns)
         return;
     if (count >= peer_path_patience_ticks(path->election_ticks))
-        evidence->slow_until_ns = now_ns + SLOW_NS;
+        evidence->slow_until_ns = now_ns + PEER_SLOW_NS;
     else if (count > 1 + round_trip_ns(path) / path->tick_ns)
         evidence->slow_until_ns =
-            amount_max(evidence->slow_until_ns, now_ns + QUEUED_TIMEOUTS * election_ns(path));
+            amount_max(evidence->slow_until_ns, now_ns + PEER_QUEUED_TIMEOUTS * election_ns(path));
 }
 
 void
@@ -155,13 +147,14 @@ can_time_probe(const struct peer_path *path, uint64_t now_ns)
 }
 
 /* Returns whether the round trip must be measured again. If the keepalive interval is above one
- * second, a sample stays valid for SAMPLE_KEEP_ALIVES more intervals, so that measuring adds little
- * traffic to a cluster that is configured to send little. */
+ * second, a sample stays valid for PEER_SAMPLE_KEEP_ALIVES more intervals, so that measuring adds
+ * little traffic to a cluster that is configured to send little. */
 static bool
 needs_round_trip(const struct peer_path *path, uint64_t now_ns)
 {
     uint64_t keep_alive_ns = timeout_keep_alive_ns(path->tick_ns);
-    uint64_t extra_ns = keep_alive_ns > SECOND_NS ? SAMPLE_KEEP_ALIVES * keep_alive_ns : 0;
+    uint64_t extra_ns =
+        keep_alive_ns > PEER_KEEP_ALIVE_NS ? PEER_SAMPLE_KEEP_ALIVES * keep_alive_ns : 0;
     return peer_table_needs_round_trip(path->table, path->node, amount_less(now_ns, extra_ns));
 }
 
@@ -218,7 +211,7 @@ peer_path_reach(const struct peer_path *path, uint64_t now_ns)
         return PEER_ANSWERS;
     peer_path_probe(path, now_ns);
     /* Also judge by elapsed time, because infrequent requests send too few probes for is_mute. */
-    uint64_t patience_ns = election_ns(path) / 2 + DIAL_ROUND_TRIPS * round_trip_ns(path);
+    uint64_t patience_ns = election_ns(path) / 2 + PEER_PROBE_ROUND_TRIPS * round_trip_ns(path);
     if (evidence->asked_ns > evidence->heard_ns && now_ns >= evidence->asked_ns + patience_ns)
         return PEER_SILENT;
     /* The peer still counts as answering until it has been quiet for two election timeouts, which
@@ -232,7 +225,7 @@ peer_path_unanswered_ns(const struct peer_path *path, uint64_t now_ns)
     const struct path_evidence *evidence = path->evidence;
     uint64_t since_ns = peer_table_silent_since_ns(path->table, path->node);
     uint64_t confirming_count =
-        CONFIRMING_COUNT + DIAL_ROUND_TRIPS * round_trip_ns(path) / path->tick_ns;
+        CONFIRMING_COUNT + PEER_PROBE_ROUND_TRIPS * round_trip_ns(path) / path->tick_ns;
     if (evidence->unanswered_count >= confirming_count && !has_lapsed(path, now_ns))
         since_ns = amount_min(since_ns, evidence->asked_ns);
     return amount_less(now_ns, since_ns);

@@ -13,22 +13,12 @@
 #include "base/mutation.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/peer_table.h"
 #include "skein/call.h"
 #include "skein/group.h"
 #include "skein/shard.h"
-
-/* A timestamp in an entry is updated only once it is this old. All shards read the entry, and each
- * write would invalidate their copies of its cache line. */
-#define GRAIN_NS (2 * MS_NS)
-/* After giving up on a peer, do not dial it for this long unless another path connects to it. */
-#define RETRY_NS (30 * SECOND_NS)
-/* How long this node's decision not to lead counts as recent. It exceeds ten seconds, because a
- * dormant partition repeats its complaint about an unreliable leader only that often. */
-#define RECENT_NS (11 * SECOND_NS)
-/* The round trip of a peer that has left is ignored after this long. */
-#define LEFT_NS (300 * SECOND_NS)
 
 bool
 peer_entry_ask(struct peer_entry *peer)
@@ -133,8 +123,9 @@ carry_out(const struct errand *errand)
     if (errand->is_connected)
         note_connection(peer, errand);
     skein_wake_all(&peer->wake);
-    bool may_dial = table->has_pings && peer->addr.port != 0 &&
-                    (errand->is_connected || skein_now_ns() >= peer->gave_up_ns + RETRY_NS);
+    bool may_dial =
+        table->has_pings && peer->addr.port != 0 &&
+        (errand->is_connected || skein_now_ns() >= peer->gave_up_ns + PEER_PING_RETRY_NS);
     if (!peer->has_fiber && may_dial)
         peer->has_fiber =
             skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &table->fibers, "ping", ping_main, peer,
@@ -194,7 +185,7 @@ peer_table_on_connected(struct peer_table *table, uint32_t node, const struct sk
 static void
 renew(_Atomic uint64_t *time_ns, uint64_t now_ns)
 {
-    if (now_ns > atomic_load(time_ns) + GRAIN_NS)
+    if (now_ns > atomic_load(time_ns) + PEER_GRAIN_NS)
         atomic_store_explicit(time_ns, now_ns, memory_order_relaxed);
 }
 
@@ -228,7 +219,7 @@ find_longest_round_trip(struct peer_table *table, uint64_t now_ns)
     for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
         uint64_t seen_ns =
             amount_max(atomic_load(&peer->heard_ns), atomic_load(&peer->measured_ns));
-        if (now_ns < seen_ns + LEFT_NS)
+        if (now_ns < seen_ns + PEER_MEMORY_NS)
             max_ns = amount_max(max_ns, peer_table_round_trip_ns(table, peer->node));
     }
     atomic_store(&table->round_trip_max_ns, max_ns);
@@ -355,7 +346,7 @@ peer_table_await(struct peer_table *table, uint32_t node, uint64_t since_ns)
      * slow. Postpone it by at most four periods, because the peer may be able to send but not to
      * receive. */
     since_ns = amount_min(amount_max(since_ns, atomic_load(&peer->heard_ns)),
-                          since_ns + 4 * table->period_ns);
+                          since_ns + PEER_POSTPONE_PERIODS * table->period_ns);
     /* No reply is overdue before a round trip has passed. */
     uint64_t due_ns = since_ns + table->period_ns + peer_table_round_trip_ns(table, node);
     if (now_ns < due_ns)
@@ -448,7 +439,7 @@ bool
 peer_table_has_just_declined(const struct peer_table *table)
 {
     return peer_table_declines_until_ns(table) != 0 &&
-           skein_now_ns() < atomic_load(&table->declined_ns) + RECENT_NS;
+           skein_now_ns() < atomic_load(&table->declined_ns) + PEER_DECLINED_NS;
 }
 
 /* ---- crashes ---- */

@@ -19,22 +19,11 @@
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/peer_table.h"
 #include "peer/liveness/ping_meter.h"
 #include "skein/shard.h"
-
-/* How long to keep dialling. It exceeds the timeouts of the link's and the mesh's connections. */
-#define DIAL_NS (15 * SECOND_NS)
-/* An idle peer is pinged this often, to renew its round trip and to notice that it has left. */
-#define IDLE_NS (60 * SECOND_NS)
-/* After an outage, a peer is pinged every PROBATION_PERIODS ping periods, for PROBATION_TIMEOUTS
- * election timeouts. */
-#define PROBATION_PERIODS 5u
-#define PROBATION_TIMEOUTS 20u
-/* A timer that is this many periods late shows that this shard itself has stalled. */
-#define STALL_PERIODS 2u
-#define LAST_LOOK_NS MS_NS
 
 struct line {
     struct peer_entry *peer;
@@ -151,7 +140,7 @@ await_echoes(struct line *line, uint64_t count, uint64_t wait_ns)
     line->waited_ns += amount_min(elapsed_ns, wait_ns);
     /* Restart the wait after a local stall, because its cause may have stalled the peer too, as on
      * a shared machine. */
-    if (elapsed_ns > wait_ns + STALL_PERIODS * line->peer->table->period_ns &&
+    if (elapsed_ns > wait_ns + PEER_STALL_PERIODS * line->peer->table->period_ns &&
         !is_silent(line->peer)) {
         line->waited_ns = 0;
         line->has_stalled = true;
@@ -167,13 +156,14 @@ ping_once(struct line *line, uint64_t first)
     uint64_t wait_ns = peer->table->period_ns;
     uint64_t left_ns = amount_less(line->threshold_ns, unanswered_ns(line));
     if (left_ns > 0) {
-        uint64_t verdict_ns = skein_deadline_in(left_ns + LAST_LOOK_NS);
+        uint64_t verdict_ns = skein_deadline_in(left_ns + PEER_LAST_LOOK_NS);
         atomic_store(&peer->doubt_ns, amount_less(verdict_ns, line->threshold_ns / 2));
         atomic_store(&peer->verdict_ns, verdict_ns);
         wait_ns = amount_min(wait_ns, left_ns);
     }
     const struct echo_record ping = echo_record(&line->seal, ECHO_PING, line->sent_count);
-    int rc = skein_socket_send(line->handle, ping.bytes, ping.count, skein_deadline_in(DIAL_NS));
+    int rc = skein_socket_send(line->handle, ping.bytes, ping.count,
+                               skein_deadline_in(PEER_PING_DIAL_NS));
     if (rc < 0)
         return rc == -SKEIN_ETIMEDOUT ? -ETIMEDOUT : rc;
     line->sent_count++;
@@ -181,7 +171,7 @@ ping_once(struct line *line, uint64_t first)
     /* Check once more before a verdict, because the timer may have fired ahead of an answer that
      * had already arrived. */
     if (rc == -SKEIN_ETIMEDOUT && unanswered_ns(line) >= line->threshold_ns && !is_silent(peer))
-        rc = await_echoes(line, first, LAST_LOOK_NS);
+        rc = await_echoes(line, first, PEER_LAST_LOOK_NS);
     return rc;
 }
 
@@ -219,7 +209,7 @@ ping_until_answered(struct line *line)
         /* Dial again after a long outage. Once the network recovers, TCP's retransmission backoff
          * on the old connection could double the length of the outage. */
         if (outage_ns(line) >=
-                amount_max(PING_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns) &&
+                amount_max(PEER_OUTAGE_TIMEOUTS_MAX * table->timeout_ns, line->threshold_ns) &&
             !mutation_on(MUTATION_PINGS_NOT_REDIALLED))
             return rc;
     }
@@ -233,7 +223,7 @@ ping_until_answered(struct line *line)
      */
     skein_assert(line->echoed_count >= first);
     uint64_t waited_ns = line->waited_ns;
-    rc = await_echoes(line, line->sent_count, LAST_LOOK_NS);
+    rc = await_echoes(line, line->sent_count, PEER_LAST_LOOK_NS);
     uint64_t stalled_ns = amount_min(waited_ns, (line->echoed_count - first) * table->period_ns);
     if (line->sent_count > first)
         note_losses(line);
@@ -250,9 +240,9 @@ static int
 await_next_ping(struct peer_entry *peer, uint64_t pinged_ns)
 {
     const struct peer_table *table = peer->table;
-    uint64_t outage_ns = peer->meter.outage_ns, pause_ns = IDLE_NS;
-    if (outage_ns != 0 && pinged_ns < outage_ns + PROBATION_TIMEOUTS * table->timeout_ns)
-        pause_ns = PROBATION_PERIODS * table->period_ns;
+    uint64_t outage_ns = peer->meter.outage_ns, pause_ns = PEER_IDLE_PING_NS;
+    if (outage_ns != 0 && pinged_ns < outage_ns + PEER_PROBATION_TIMEOUTS * table->timeout_ns)
+        pause_ns = PEER_PROBATION_PERIODS * table->period_ns;
     atomic_store(&peer->is_asked, false);
     if (skein_wait(&peer->wake, skein_deadline_in(pause_ns)) == -SKEIN_ECANCELED)
         return -SKEIN_ECANCELED;
@@ -386,7 +376,8 @@ ping_main(void *arg)
         if (!is_silent(peer))
             pause_ns += skein_now_ns() - since_ns;
         (void)!skein_wait(&peer->wake, skein_deadline_in(pause_ns));
-    } while (!skein_cancelled() && (peer->must_redial || skein_now_ns() < since_ns + DIAL_NS));
+    } while (!skein_cancelled() &&
+             (peer->must_redial || skein_now_ns() < since_ns + PEER_PING_DIAL_NS));
     atomic_store(&peer->silent_since_ns, 0);
     atomic_store(&peer->is_asked, false);
     peer->gave_up_ns = skein_now_ns();

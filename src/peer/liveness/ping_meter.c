@@ -4,22 +4,12 @@
 #include "base/amount.h"
 #include "base/mutation.h"
 #include "base/units.h"
+#include "peer/durations.h"
 #include "peer/timeouts.h"
 
-#define WINDOW_NS (300 * SECOND_NS)
-/* A round trip above this either leaves the LAN or includes time in a queue. */
-#define NEAR_NS (5 * MS_NS)
 #define PEAK_FACTOR 4u
-/* An isolated delay raises the threshold for only this many election timeouts. */
-#define LONE_TIMEOUTS 10u
 /* A peer may be in outage for 1/LEAK_DIVISOR of the time without ever counting as unreliable. */
 #define LEAK_DIVISOR 50u
-/* Outage time collects in a leaky bucket. These three values are in election timeouts: the bucket's
- * capacity (three outages of maximum length), the level at which the peer counts as unreliable (two
- * such outages stay below it), and how long after its last outage the peer remains unreliable. */
-#define BUCKET_TIMEOUTS 6u
-#define LIMIT_TIMEOUTS 5u
-#define UNRELIABLE_TIMEOUTS 10u
 
 static uint64_t
 least_threshold_ns(const struct ping_meter *meter)
@@ -30,7 +20,7 @@ least_threshold_ns(const struct ping_meter *meter)
 static void
 advance_window(struct ping_meter *meter, uint64_t now_ns)
 {
-    uint64_t window = now_ns / WINDOW_NS;
+    uint64_t window = now_ns / PEER_MEMORY_NS;
     if (window == meter->window)
         return;
     meter->peak_ns[1] = window == meter->window + 1 ? meter->peak_ns[0] : 0;
@@ -50,23 +40,25 @@ ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns)
 {
     advance_window(meter, now_ns);
     uint64_t peak_ns = amount_max(meter->peak_ns[0], meter->peak_ns[1]);
-    if (now_ns < meter->lone_ns + LONE_TIMEOUTS * meter->timeout_ns)
+    if (now_ns < meter->lone_ns + PEER_LONE_DELAY_TIMEOUTS * meter->timeout_ns)
         peak_ns = amount_max(peak_ns, meter->lone_delay_ns);
-    return amount_max(amount_min(PEAK_FACTOR * peak_ns, PING_TIMEOUTS_MAX * meter->timeout_ns),
-                      timeout_for(TIMEOUT_SILENCE, meter->timeout_ns, distance_ns(meter)));
+    return amount_max(
+        amount_min(PEAK_FACTOR * peak_ns, PEER_OUTAGE_TIMEOUTS_MAX * meter->timeout_ns),
+        timeout_for(TIMEOUT_SILENCE, meter->timeout_ns, distance_ns(meter)));
 }
 
 bool
 ping_meter_is_near(const struct ping_meter *meter)
 {
-    return amount_max(meter->round_trip_ns[0], meter->round_trip_ns[1]) < NEAR_NS;
+    return amount_max(meter->round_trip_ns[0], meter->round_trip_ns[1]) < PEER_NEAR_ROUND_TRIP_NS;
 }
 
 static void
 add_outage(struct ping_meter *meter, uint64_t added_ns, uint64_t now_ns)
 {
     meter->bucket_ns -= amount_min(meter->bucket_ns, (now_ns - meter->outage_ns) / LEAK_DIVISOR);
-    meter->bucket_ns = amount_min(meter->bucket_ns + added_ns, BUCKET_TIMEOUTS * meter->timeout_ns);
+    meter->bucket_ns =
+        amount_min(meter->bucket_ns + added_ns, PEER_BUCKET_TIMEOUTS * meter->timeout_ns);
     meter->counted_ns += added_ns;
     meter->outage_ns = now_ns;
 }
@@ -76,7 +68,7 @@ add_outage(struct ping_meter *meter, uint64_t added_ns, uint64_t now_ns)
 void
 ping_meter_on_wait(struct ping_meter *meter, uint64_t waited_ns, uint64_t now_ns)
 {
-    waited_ns = amount_min(waited_ns, PING_TIMEOUTS_MAX * meter->timeout_ns);
+    waited_ns = amount_min(waited_ns, PEER_OUTAGE_TIMEOUTS_MAX * meter->timeout_ns);
     if (waited_ns > meter->counted_ns &&
         waited_ns >= least_threshold_ns(meter) + 2 * distance_ns(meter))
         add_outage(meter, waited_ns - meter->counted_ns, now_ns);
@@ -101,7 +93,7 @@ static void
 note_delay(struct ping_meter *meter, uint64_t delay_ns, uint64_t now_ns)
 {
     uint64_t least_ns = least_threshold_ns(meter);
-    bool is_first = meter->lone_ns == 0 || now_ns >= meter->lone_ns + 2 * WINDOW_NS;
+    bool is_first = meter->lone_ns == 0 || now_ns >= meter->lone_ns + 2 * PEER_MEMORY_NS;
     if (is_first && delay_ns >= least_ns && ping_meter_threshold_ns(meter, now_ns) == least_ns) {
         meter->lone_delay_ns = delay_ns;
         meter->lone_ns = now_ns;
@@ -127,8 +119,8 @@ ping_meter_on_answer(struct ping_meter *meter, uint64_t waited_ns, uint64_t roun
 uint64_t
 ping_meter_unreliable_until_ns(const struct ping_meter *meter)
 {
-    if (meter->bucket_ns < LIMIT_TIMEOUTS * meter->timeout_ns ||
+    if (meter->bucket_ns < PEER_BUCKET_LIMIT_TIMEOUTS * meter->timeout_ns ||
         mutation_on(MUTATION_UNRELIABLE_UNNOTICED))
         return 0;
-    return meter->outage_ns + UNRELIABLE_TIMEOUTS * meter->timeout_ns;
+    return meter->outage_ns + PEER_UNRELIABLE_TIMEOUTS * meter->timeout_ns;
 }

@@ -10,9 +10,6 @@
  * to the election timeout.
  */
 
-/* The cap, in election timeouts, on the adaptive threshold and on what one outage counts for. */
-#define PING_TIMEOUTS_MAX 2u
-
 /* ping_meter_threshold_ns - return how long a ping may go unanswered before the peer is silent. */
 uint64_t ping_meter_threshold_ns(struct ping_meter *meter, uint64_t now_ns);
 /* ping_meter_is_near - whether the last round trips were those of a LAN without queues. */

@@ -7,6 +7,7 @@
 #include "base/units.h"
 #include "net/quic/relay.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "skein/file.h"
 #include "skein/memory.h"
 #include "skein/shard.h"
@@ -15,8 +16,6 @@
 #define HEAD_BYTES 3
 #define CRC_BYTES 4
 #define FILE_BYTES_MAX ((size_t)64 << 10)
-#define LOOK_NS SECOND_NS
-#define RETRY_NS (30 * SECOND_NS)
 
 bool
 link_addresses_decode(const void *data, size_t count, uint16_t *out_port,
@@ -105,7 +104,9 @@ void
 link_addresses_keep(struct link_addresses *addresses, struct skein_quic *quic)
 {
     int rc = 0;
-    while (addresses->path && skein_sleep(skein_deadline_in(rc < 0 ? RETRY_NS : LOOK_NS)) == 0) {
+    while (addresses->path &&
+           skein_sleep(
+               skein_deadline_in(rc < 0 ? PEER_ADDRESSES_RETRY_NS : PEER_ADDRESSES_LOOK_NS)) == 0) {
         rc = store_if_changed(addresses, quic);
         if (rc < 0)
             obs_log(OBS_DEBUG, "link", "cannot store the peers' addresses", "error=%s",

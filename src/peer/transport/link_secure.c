@@ -13,6 +13,7 @@
 #include "net/quic/refusal.h"
 #include "net/quic/relay.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "skein/error.h"
 #include "peer/timeouts.h"
 #include "skein/group.h"
@@ -25,15 +26,9 @@
  * that is waiting.
  */
 #define LINK_QUIC_WINDOW_BYTES ((size_t)16 << 20)
-#define IDLE_NS (5 * SECOND_NS)
-/* A connection whose key belongs to no peer is closed after this time, or once this many newer such
- * connections have arrived. */
-#define UNKNOWN_NS (5 * SECOND_NS)
+/* A connection whose key belongs to no peer is closed after PEER_HANDSHAKE_NS, or once this many
+ * newer such connections have arrived. */
 #define UNKNOWN_COUNT_MAX 32u
-/* How long a node that stops waits for its last messages to be acknowledged. */
-#define LINGER_NS (SECOND_NS / 10)
-/* How long a dial waits for a relay if it also has remembered addresses to try. */
-#define RELAY_WAIT_NS (250 * MS_NS)
 /* The limits with relays. Streams: two for each of 256 shards, and as many again that are closing.
  * Connections: one link connection and one relay connection for each node, plus those of tools. */
 #define RELAYED_STREAM_COUNT (LINK_STREAM_COUNT + 1024u)
@@ -115,14 +110,14 @@ accept_streams(void *arg)
 {
     struct accepted *accepted = arg;
     const struct link_secure_handler *handler = &accepted->secure->handler;
-    uint64_t check_ns = skein_deadline_in(UNKNOWN_NS);
+    uint64_t check_ns = skein_deadline_in(PEER_HANDSHAKE_NS);
     int rc = 0;
     while (rc == 0 || rc == -SKEIN_ETIMEDOUT) {
         struct skein_stream *stream;
         if (skein_now_ns() >= check_ns) {
             if (!is_known(accepted))
                 skein_quic_conn_abort(accepted->conn, 0);
-            check_ns = skein_deadline_in(UNKNOWN_NS);
+            check_ns = skein_deadline_in(PEER_HANDSHAKE_NS);
         }
         rc = skein_quic_stream_accept(accepted->conn, &stream, check_ns);
         if (rc == 0)
@@ -199,10 +194,11 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local, ui
     int rc = skein_tls_open_why(&secure->tls, &tls, NULL);
     if (rc < 0)
         return rc;
-    const uint64_t idle_ns = amount_max(IDLE_NS, 3 * secure->keep_alive_ns);
+    const uint64_t idle_ns =
+        amount_max(PEER_HANDSHAKE_NS, PEER_IDLE_KEEP_ALIVES * secure->keep_alive_ns);
     struct skein_quic_options quic = {.tls = secure->tls,
                                       .reset_key = &secure->key,
-                                      .handshake_timeout_ns = IDLE_NS,
+                                      .handshake_timeout_ns = PEER_HANDSHAKE_NS,
                                       .idle_timeout_ns = idle_ns,
                                       .stream_window_bytes = LINK_QUIC_WINDOW_BYTES,
                                       .connection_window_bytes = 2 * LINK_QUIC_WINDOW_BYTES,
@@ -235,7 +231,8 @@ link_secure_start(struct link_secure *secure, const struct skein_addr *local, ui
     quic_relay_set_keep_alive(secure->quic, secure->keep_alive_ns);
     /* Ping idle connections. A peer that has restarted answers with a stateless reset, and is then
      * dialled again. */
-    const struct skein_quic_pool_options pool = {.health_interval_ns = idle_ns / 3};
+    const struct skein_quic_pool_options pool = {.health_interval_ns =
+                                                     idle_ns / PEER_IDLE_KEEP_ALIVES};
     secure->pool = skein_quic_pool_open(secure->quic, &pool);
     return skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &secure->scope, "link-accept-quic",
                           accept_connections, secure, SKEIN_STACK_SMALL);
@@ -258,7 +255,7 @@ link_secure_close(struct link_secure *secure)
     skein_assert(list_is_empty(&secure->accepted)); /* link_secure_stop_accepting came first */
     if (secure->pool)
         skein_quic_pool_close(secure->pool);
-    skein_quic_close(secure->quic, skein_deadline_in(LINGER_NS));
+    skein_quic_close(secure->quic, skein_deadline_in(PEER_LINGER_NS));
     skein_tls_close(secure->tls);
     skein_key_wipe(&secure->key);
     skein_key_wipe(&secure->previous);
@@ -280,7 +277,7 @@ link_secure_dial(struct link_secure *secure, const struct skein_public_key *key,
     if (addr_count == 0 && quic_paths_to(secure->quic, key, LINK_PROTOCOL).direct_count == 0) {
         bool is_known = quic_book_knows(secure->quic, key);
         uint64_t until_ns =
-            is_known ? MIN(deadline_ns, skein_deadline_in(RELAY_WAIT_NS)) : deadline_ns;
+            is_known ? MIN(deadline_ns, skein_deadline_in(PEER_RELAY_WAIT_NS)) : deadline_ns;
         if (quic_relay_await(secure->quic, until_ns) < 0 && (!is_known || skein_cancelled()))
             return skein_cancelled() ? -SKEIN_ECANCELED : -EHOSTUNREACH;
     }
