@@ -223,8 +223,8 @@ static const struct flags_command sim_command = {
                "Faults: crash, crash-all, stop, pause, split, one-way, isolate-leader, link,\n"
                "disk-errors, disk-full, disk-slow, flip, wipe, clock, misdirect, clog, transfer,\n"
                "rot, memory, late-replies, stale-suffix, repair-election, stale-leader, reset,\n"
-               "nat and relay (with --set routers=on), and aimed (timed to hit a message or a\n"
-               "write, or caused by a fault point).\n"
+               "filter (with --set tcp=on), nat and relay (with --set routers=on), and aimed\n"
+               "(timed to hit a message or a write, or caused by a fault point).\n"
                "\n"
                "Exit status: 0 all passed; 1 safety violation; 2 liveness violation; 3 a seed\n"
                "crashed; 64 usage error; 73 a file cannot be written.",

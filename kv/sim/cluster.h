@@ -38,7 +38,7 @@
  * The linearizability checker cannot decide histories with more concurrency. */
 #define SIM_TEAM_CLIENTS 8
 #define SIM_EPOCHS_MAX 1024
-#define SIM_FAULTS_MAX 26
+#define SIM_FAULTS_MAX 27
 /* A run must check at least this many operations per simulated second, because an idle run proves
  * nothing. */
 #define SIM_CHECKED_PER_SECOND 10

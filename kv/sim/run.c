@@ -255,6 +255,9 @@ apply_options(struct sim_plan *plan, const struct sim_run_options *options)
         plan->weights[SIM_FAULT_NAT] = 30;
         plan->weights[SIM_FAULT_RELAY] = 12;
     }
+    /* With QUIC the pings and the link use different protocols, so a filter matters most there. */
+    if (set.link_tcp && !set.dense && (set.quic || plan->seed % 5 == 0))
+        plan->weights[SIM_FAULT_FILTER] = 20;
     sim_settings_apply(&options->settings, plan);
     count_nodes(plan, options);
     if (options->client_count)

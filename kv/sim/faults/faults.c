@@ -44,7 +44,8 @@ static const char *const names[SIM_FAULT_COUNT] = {"crash",
                                                    "stale-leader",
                                                    "reset",
                                                    "nat",
-                                                   "relay"};
+                                                   "relay",
+                                                   "filter"};
 _Static_assert(SIM_FAULT_COUNT <= SIM_FAULTS_MAX, "a plan has room for the weights");
 
 const char *
@@ -277,6 +278,28 @@ reset_connections(struct sim_cluster *cluster, uint32_t leader)
     return cluster->plan.node_count > 1;
 }
 
+/* Disturbs only some of the paths between a node and some others, so that pings, the link and the
+ * partitions' connections disagree about whether a peer is alive. */
+static bool
+filter_paths(struct sim_cluster *cluster, uint32_t number)
+{
+    enum { DROPS_TCP, FORGETS, DROPS_UDP } kind;
+    const struct sim_plan *plan = &cluster->plan;
+    bool has_udp = plan->quic || plan->routers || plan->discovery;
+    if (!plan->link_tcp)
+        return false;
+    kind = sim_draw(&cluster->world, DROPS_TCP, has_udp ? DROPS_UDP : FORGETS);
+    for (uint32_t other = 1; other <= plan->node_count; other++) {
+        if (other == number || !sim_chance(&cluster->world, 600))
+            continue;
+        if (kind == FORGETS)
+            sim_net_forget(cluster->world.net, number, other);
+        else
+            sim_net_filter(cluster->world.net, number, other, kind == DROPS_TCP);
+    }
+    return plan->node_count > 1;
+}
+
 static bool
 begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
 {
@@ -344,6 +367,9 @@ begin(struct sim_node *node, uint32_t group, enum sim_fault fault)
         return sim_routers_disturb_nat(leader && sim_chance(world, 400) ? leader : node);
     case SIM_FAULT_RELAY:
         return sim_routers_disturb_relay(cluster);
+    case SIM_FAULT_FILTER:
+        return filter_paths(cluster,
+                            (leader && sim_chance(world, 500) ? leader : node)->host->number);
     case SIM_FAULT_COUNT:
         break;
     }

@@ -44,6 +44,9 @@ enum sim_fault {
     /* These need routers (routers.h). */
     SIM_FAULT_NAT,   /* a router forgets its mappings, or a node gets another public address */
     SIM_FAULT_RELAY, /* a relay crashes or stalls */
+    /* A firewall drops one protocol between some nodes, or forgets their open connections. This
+       needs the product's own connections. */
+    SIM_FAULT_FILTER,
     SIM_FAULT_COUNT
 };
 
