@@ -198,7 +198,6 @@ open_link(struct sim_node *node, struct kv_node_options *options, struct reconci
     if (reconciler)
         sim_discovery_locate(reconciler, &link);
     options->partitions.key = link.key;
-    options->partitions.previous_key = link.previous_key;
     return link_tcp_open(&replica->link, &link);
 }
 

@@ -229,7 +229,6 @@ open_link(struct node_settings *settings, char out_why[512])
     settings->partitions.enabled = true;
     settings->partitions.promotes_learners = settings->discovery.discover != NULL;
     settings->partitions.key = link.key;
-    settings->partitions.previous_key = link.previous_key;
     int rc = link_tcp_open(&replica->link, &link);
     if (rc < 0)
         snprintf(out_why, 512, "the list of peers cannot be used: %s", skein_error_text(rc));

@@ -97,7 +97,6 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .replica = *replica,
                                      .self.flags = replica->witness ? PARTITION_NODE_NO_DATA : 0,
                                      .key = options->key,
-                                     .previous_key = options->previous_key,
                                      .detector = &replicas->detector,
                                      .creates_map = policy->replica_count ||
                                                     policy->partition_count ||

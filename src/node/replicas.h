@@ -26,10 +26,10 @@ struct node_partition_options {
     struct skein_partition_policy policy;
     struct partition_limits limits;
     struct history_options history;
-    uint64_t replace_after_ns;                  /* as in struct detector */
-    const char *zone;                           /* may be NULL */
-    const struct skein_key *key, *previous_key; /* the link's; NULL for plaintext */
-    struct node_loading *loading;               /* ended once the root is open; may be NULL */
+    uint64_t replace_after_ns;    /* as in struct detector */
+    const char *zone;             /* may be NULL */
+    const struct skein_key *key;  /* the link's; NULL for plaintext */
+    struct node_loading *loading; /* ended once the root is open; may be NULL */
 };
 
 struct node_replicas {

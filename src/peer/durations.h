@@ -94,6 +94,11 @@ _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
 /* The pause between two attempts to connect doubles from the first of these to the second. */
 #define PEER_BACKOFF_NS_MIN (PEER_ELECTION_NS / 10)
 #define PEER_BACKOFF_NS_MAX PEER_UNIT_NS
+/* Clients wait for a shard's connection, so it is dialled more often. Dialling ends once nothing
+ * has needed that connection for PEER_UNWANTED_NS. */
+#define PEER_SHARD_BACKOFF_NS_MIN (2 * PEER_ELECTION_NS / 25)
+#define PEER_SHARD_BACKOFF_NS_MAX PEER_ELECTION_NS
+#define PEER_UNWANTED_NS PEER_HANDSHAKE_NS
 /* The longest time until a peer that keeps dialling reaches a node that has just started. A fifth
  * of a unit is for the attempt itself. It is longer with keys, because QUIC repeats a handshake
  * only after 1 s and 3 s. On loopback a closed port is dialled without a backoff, so that a first

@@ -3,6 +3,7 @@
 #define PEER_MESSAGE_H
 
 #include "base/list.h"
+#include "base/wire.h"
 #include "peer/link.h"
 
 /*
@@ -16,9 +17,10 @@
 
 #define PEER_HEAD_BYTES 9u
 
-/* The numbers are part of the wire format. A node ignores a type that has no handler. Those below
- * PEER_TYPE_FIRST belong to the partitions. */
+/* The numbers are part of the wire format. A node ignores a type that has no handler. The others
+ * below PEER_TYPE_FIRST belong to the partitions. */
 enum peer_type {
+    PEER_TYPE_PLACE = 7, /* where the sender listens (peer/conn/mesh_dial.c) */
     PEER_TYPE_FIRST = 16,
 
     PEER_TYPE_END = 32
@@ -30,6 +32,29 @@ struct peer_head {
     uint32_t lane;    /* modulo the receiver's shard count, it selects the shard */
     uint32_t subject; /* its meaning depends on the type */
 };
+
+static inline void
+peer_head_store(uint8_t out[PEER_HEAD_BYTES], const struct peer_head *head)
+{
+    out[0] = head->type;
+    wire_store(out + 1, head->from, 2);
+    wire_store(out + 3, head->lane, 2);
+    wire_store(out + 5, head->subject, 4);
+}
+
+/* peer_head_take - remove the head from *@message. **Returns** false unless a body follows it. */
+static inline bool
+peer_head_take(struct bytes *message, struct peer_head *out_head)
+{
+    const uint8_t *in = message->data;
+    if (message->count <= PEER_HEAD_BYTES)
+        return false;
+    *out_head = (struct peer_head){in[0], (uint32_t)wire_load(in + 1, 2),
+                                   (uint32_t)wire_load(in + 3, 2), (uint32_t)wire_load(in + 5, 4)};
+    message->data += PEER_HEAD_BYTES;
+    message->count -= PEER_HEAD_BYTES;
+    return true;
+}
 
 struct peer_shard;
 

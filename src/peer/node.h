@@ -15,6 +15,10 @@ struct peer_node {
      */
     struct peer_shard **shards;
     unsigned shard_count;
+    bool accepts_shards; /* every shard has a mesh that runs */
+    /* The 16 bytes that the link's messages carry, so that another cluster of the same name drops
+     * them. The link's owner sets it. While it is NULL, the link carries no typed messages. */
+    const uint8_t *cluster_id;
 };
 
 /* The part of a node that belongs to one shard. */
@@ -27,11 +31,7 @@ struct peer_shard {
     } handlers[PEER_TYPE_END];
     struct skein_list listeners;
 
-    /* The shard's own connections, while the partitions supply them. */
-    void *mesh;
-    enum peer_way (*mesh_way_to)(void *mesh, uint32_t node);
-    int (*mesh_send)(void *mesh, uint32_t node, const struct peer_head *head, struct bytes first,
-                     struct bytes rest, bool ahead);
+    struct mesh *mesh; /* the shard's own connections (peer/conn/mesh.h), or NULL */
 };
 
 /* peer_node_open - create `link->node` for the node @number, on the link's shard. */

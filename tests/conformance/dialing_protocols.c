@@ -6,9 +6,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/units.h"
-#include "cluster/partition/internal.h"
-#include "peer/node.h"
-#include "peer/table/entry.h"
+#include "peer/conn/mesh.h"
 #include "peer/transport/link_tcp.h"
 #include "skein/cluster.h"
 #include "skein/dns.h"
@@ -42,7 +40,7 @@ static struct {
     uint32_t addr_count;
     struct replica_link *link;
     struct skein_scope subscribing;
-    struct partition_shard *shard;
+    struct mesh mesh;
     struct skein_cluster *cluster;
     struct skein_dns *dns;
 } client;
@@ -601,59 +599,65 @@ close_link(void)
 /* ---- the mesh, of a data node that has no map yet and dials its seed ---- */
 
 static void
-admit_node(void *arg)
+serve_mesh(const struct skein_addr *at)
 {
-    int handle = (int)(intptr_t)arg;
-    uint8_t data[1000];
-    if (skein_socket_recv(handle, data, sizeof(data), SKEIN_NEVER) > 0 &&
-        skein_socket_send(handle, (uint8_t[]){1, MESH_ADMITTED}, 2, SKEIN_NEVER) == 0)
-        for (ssize_t n; (n = skein_socket_recv(handle, data, sizeof(data), SKEIN_NEVER)) > 0;)
-            served_count += memmem(data, (size_t)n, "call", 4) != NULL;
-    skein_close(handle);
+    serve_sockets(at, welcome_node);
+}
+
+static uint64_t
+no_cluster_id(void *owner)
+{
+    return 0;
+}
+
+static struct timeouts
+lan_timeouts(void *owner)
+{
+    return (struct timeouts){0};
 }
 
 static void
-serve_mesh(const struct skein_addr *at)
+on_mesh_lost(void *owner, uint32_t node, bool was_dialled)
 {
-    serve_sockets(at, admit_node);
+}
+
+static bool
+needs_connections(void *owner)
+{
+    return true;
 }
 
 static int
 open_mesh(const struct skein_addr *addrs, uint32_t count)
 {
-    struct partition_host *host = mem_zalloc(sizeof(*host));
-    static struct peer_node node;
-    static struct replica_link link = {.node = &node};
-    node.table = peer_table_open(1, "test", 0, NULL, false);
-    peer_table_set_member(node.table, &(struct replica_peer){.node = 2,
-                                                             .addr = {.port = DIALING_FRONT_PORT},
-                                                             .host = DIALING_HOST});
-    host->options.link = &link;
-    host->shard_count = 1;
-    client.shard = mem_zalloc(sizeof(*client.shard));
-    client.shard->host = host;
-    client.shard->node = 1;
-    list_init(&client.shard->part_replicas);
-    pending_init(&client.shard->calls);
-    return mesh_init(client.shard);
+    static const struct mesh_owner_ops ops = {no_cluster_id, lan_timeouts, .on_lost = on_mesh_lost,
+                                              .on_down = on_lost,
+                                              .needs_connections = needs_connections};
+    const struct link_tcp_options options = {
+        .cluster_name = "test", .node = 1, .peers = &(struct replica_peer){1}, .peer_count = 1};
+    skein_assert(link_tcp_open(&client.link, &options) == 0);
+    struct peer_node *node = client.link->node;
+    peer_table_give(node->table, &(struct replica_peer){.node = 2,
+                                                        .addr = {.port = DIALING_FRONT_PORT},
+                                                        .host = DIALING_HOST});
+    peer_table_use_seeds(node->table, true);
+    return peer_mesh_init(&client.mesh, peer_shard_here(node), &ops, NULL);
 }
 
 static int
 call_mesh(uint64_t deadline_ns)
 {
-    int rc = mesh_send(client.shard, 2, &(struct mesh_head){MESH_NOTE, 1}, bytes_borrow("call", 4),
-                       (struct bytes){0}, false);
+    int rc = peer_mesh_send(&client.mesh, 2, &(struct peer_head){PEER_TYPE_FIRST, 1},
+                            bytes_borrow("call", 4), (struct bytes){0}, MESH_IN_TURN);
     return rc < 0 ? rc : await_served(deadline_ns);
 }
 
 static void
 close_mesh(void)
 {
-    mesh_stop(&client.shard->mesh);
-    mesh_deinit(&client.shard->mesh);
-    peer_table_close(client.shard->mesh.table);
-    mem_free(client.shard->host);
-    mem_free(client.shard);
+    peer_mesh_stop(&client.mesh);
+    peer_mesh_deinit(&client.mesh);
+    close_link();
 }
 
 /* ---- gossip, whose members ping each other directly once discovery has joined them ---- */

@@ -8,7 +8,7 @@
 
 #include "base/wire.h"
 #include "replica/wire/envelope.h"
-#include "peer/wire/hello.h"
+#include "peer/conn/handshake.h"
 #include "peer/link_frame.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
@@ -19,6 +19,7 @@ try_payload(const uint8_t *data, size_t count)
     struct bytes payload = bytes_copy(data, count);
     struct link_hello hello;
     (void)!link_hello_decode(payload, &hello);
+    (void)!peer_greeting_decode(payload, payload.count % 2, &(struct peer_greeting){0});
     (void)!link_keyed_hello_decode(payload, &hello, &(enum link_channel){0}, &(struct bytes){0});
     (void)!envelope_check(payload);
     bytes_unref(&payload);

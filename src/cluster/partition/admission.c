@@ -71,9 +71,9 @@ admission_on_refusal(struct partition_shard *shard, uint32_t epoch)
  * tell it of its removal.
  */
 static void
-explain_relay_refusal(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
+explain_relay_refusal(void *owner, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES])
 {
-    const struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    const struct partition_host *host = owner;
     const struct partition_map *map = host->shards[0]->map;
     if (!map)
         return;
@@ -93,10 +93,10 @@ node_with_key(const struct partition_map *map, const struct skein_public_key *ke
 /* Treats a relay's refusal as a removal only if the relay is a member and this node's own map lists
  * its key. A node whose new key has yet to be attached is refused too, but has not been removed. */
 static void
-on_relay_refusal(struct link_guest *guest, const struct skein_public_key *relay,
+on_relay_refusal(void *owner, const struct skein_public_key *relay,
                  const uint8_t details[LINK_REFUSAL_DETAILS_BYTES])
 {
-    struct partition_host *host = BASE_CONTAINER_OF(guest, struct partition_host, guest);
+    struct partition_host *host = owner;
     struct partition_shard *shard = host->shards[0];
     if (host->options.root || !shard->map || wire_load(details, 8) != shard->map->id)
         return;
@@ -177,7 +177,7 @@ void
 admission_spread_yield(struct partition_host *host)
 {
     struct partition_shard *shard = host->shards[0];
-    struct mesh_head head = {MESH_YIELD, shard->node, 0, PARTITION_DIRECTORY};
+    struct peer_head head = {MESH_YIELD, shard->node, 0, PARTITION_DIRECTORY};
     /* A successor may have inherited the data nodes. If it has not, they learn that from its leader
      * (admission_on_foreign). */
     if (!shard->map || !replica_yields(host->options.root) ||
@@ -257,7 +257,7 @@ admission_check(struct partition_host *host, const struct partition_map *map, ch
         return rc;
     const struct replica_peer *given = &host->options.self.peer;
     if (!peer_same_place(&self->peer, given) &&
-        mesh_finds_twin(host->shards[0], &self->peer, map->id))
+        peer_mesh_finds_twin(&host->shards[0]->mesh, &self->peer, map->id))
         return explain_twin(host, "at its former address", out_why);
     if ((replica_peer_needs_relay(&self->peer) || replica_peer_needs_relay(given)) &&
         link_relay_finds_twin(host->options.link, host->options.key))
@@ -325,13 +325,13 @@ confirm(struct partition_host *host, uint32_t refusal_count)
 void
 admission_main(void *arg)
 {
-    static const struct link_guest_refusals refusals = {explain_relay_refusal, on_relay_refusal};
+    static const struct link_mesh_refusals refusals = {explain_relay_refusal, on_relay_refusal};
     struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
     struct node_admission *admission = &host->admission;
     uint64_t begun_ns = skein_now_ns();
     uint32_t refusal_count = 0;
-    link_relay_share_refusals(host->options.link, &refusals);
+    link_relay_share_refusals(host->options.link, &refusals, host);
     if (!host->options.root)
         link_relay_watch_twin(host->options.link, end_as_twin, host);
     while (!skein_cancelled()) {

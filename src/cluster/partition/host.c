@@ -8,7 +8,6 @@
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
 #include "core/io/path.h"
-#include "core/smp/call.h"
 #include "disk/explain.h"
 #include "disk/wal/wal_shared.h"
 #include "obs/log.h"
@@ -30,15 +29,7 @@
 void
 partition_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg)
 {
-    skein_shield(true);
-    if (shard == skein_shard_index()) {
-        (void)fn(arg);
-    } else {
-        /* @fn always returns 0, so an error means that no fiber could be started. Try again. */
-        while (call_own(shard, fn, arg, SKEIN_NEVER) < 0)
-            (void)!skein_sleep(skein_deadline_in(MS_NS));
-    }
-    skein_shield(false);
+    peer_on_shard(shard, fn, arg);
 }
 
 void
@@ -186,7 +177,7 @@ partition_install(struct partition_shard *shard, struct bytes encoded)
     partition_map_unref(shard->map);
     shard->map = map;
     partition_list_nodes(shard);
-    mesh_redial(shard, 0);
+    peer_mesh_redial(&shard->mesh, 0);
     part_replicas_follow_map(shard);
     skein_wake_all(&shard->map_changed);
     if (options->hooks->on_map)
@@ -353,9 +344,8 @@ start(struct partition_host *host, char out_why[512])
         rc = open_folder(host, out_why);
     if (rc < 0)
         return rc;
-    host->guest = (struct link_guest){mesh_on_connection, mesh_on_stream};
     host->link_handler.admit = refuse;
-    link_tcp_share_port(link, &host->guest);
+    link->node->accepts_shards = true;
     if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0) {
         snprintf(out_why, 512, "cannot listen for peers on port %u: %s", link->listen_port,
                  skein_error_text(rc));
@@ -394,7 +384,6 @@ partition_host_open(struct partition_host **out_host, const struct partition_opt
         host->key = *options->key;
         host->options.key = &host->key;
     }
-    host->listen_addr = link_tcp_listen_addr(options->link);
     give_seeds(host);
     host->stops = (struct stop_watch){.process = skein_random() | 1, .started_ns = skein_now_ns()};
     host->own_origin.id = host->stops.process;
@@ -506,7 +495,7 @@ await_part_replicas(void *arg)
 static int64_t
 stop_mesh(void *arg)
 {
-    mesh_stop(&partition_host_shard(arg)->mesh);
+    mesh_stop(partition_host_shard(arg));
     return 0;
 }
 
@@ -517,8 +506,8 @@ free_shard(void *arg)
     skein_assert(shard->stopping && list_is_empty(&shard->part_replicas));
     for (uint32_t i = 0; i < PARTITION_REPLICA_BUCKETS; i++)
         skein_assert(list_is_empty(&shard->part_replicas_by_id[i]));
-    mesh_deinit(&shard->mesh);
-    shard->peers->mesh = NULL;
+    peer_mesh_deinit(&shard->mesh);
+    texts_deinit(&shard->texts);
     peer_shard_close(shard->peers);
     partition_map_unref(shard->map);
     partition_map_unref(shard->fixed_map);
@@ -545,7 +534,7 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     partition_on_all(begin_stop, &(struct stop){host, deadline_ns});
     for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {
         if (phases[phase] == stop_mesh)
-            link_tcp_share_port(host->options.link, NULL);
+            host->options.link->node->accepts_shards = false;
         partition_on_all(phases[phase], host);
     }
     peer_table_set_cluster(link_peer_table(host->options.link), &(struct peer_cluster){0});

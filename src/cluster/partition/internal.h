@@ -132,6 +132,7 @@ struct partition_shard {
     uint32_t served_count;      /* calls that have no reply yet, with or without a fiber */
     struct peer_shard *peers;
     struct mesh mesh;
+    struct texts texts; /* script texts of the calls that this shard sends and receives */
     struct partition_router router;
     struct pending_table calls;
     uint32_t detour_node; /* the last node that served as a detour to a leader */
@@ -166,7 +167,6 @@ struct partition_host {
     char cluster_name[65];
     char *root_dir, *data_dir; /* the node's directory, and its `partitions` folder */
     struct skein_key key;
-    struct skein_addr listen_addr; /* of the peer port */
     unsigned shard_count;
     struct partition_shard **shards;
     /*
@@ -181,7 +181,6 @@ struct partition_host {
     /* If the node has no root, options.replica.origin points here. */
     struct order_origin own_origin;
     /* The rest belongs to shard 0. */
-    struct link_guest guest;
     struct replica_link_handler link_handler;
     struct skein_scope agent;
     struct skein_waitq root_changed;
@@ -235,6 +234,26 @@ static inline unsigned
 partition_shard_of(const struct partition_host *host, uint32_t lane)
 {
     return lane % host->shard_count;
+}
+
+/* mesh_peer, mesh_connected, mesh_send - the functions of peer/conn/mesh.h on @shard's mesh. */
+static inline struct mesh_peer *
+mesh_peer(struct partition_shard *shard, uint32_t node)
+{
+    return peer_mesh_peer(&shard->mesh, node);
+}
+
+static inline bool
+mesh_connected(struct partition_shard *shard, uint32_t node)
+{
+    return peer_mesh_connected(&shard->mesh, node);
+}
+
+static inline int
+mesh_send(struct partition_shard *shard, uint32_t node, const struct peer_head *head,
+          struct bytes first, struct bytes rest, bool ahead)
+{
+    return peer_mesh_send(&shard->mesh, node, head, first, rest, ahead ? MESH_AHEAD : MESH_IN_TURN);
 }
 
 /* ---- host.c ---- */
@@ -533,14 +552,14 @@ int call_one(struct partition_shard *shard, struct partition_call *call, uint64_
 enum peer_reach call_reaches_leader(struct partition_shard *shard, struct replica *replica,
                                     uint64_t now_ns);
 bool call_is_long(const struct partition_shard *shard, const struct replica_call *call);
-void call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
+void call_on_reply(struct partition_shard *shard, const struct peer_head *head, struct bytes body);
 /* call_on_working - handle a notice that the other node is still executing a long read. */
-void call_on_working(struct partition_shard *shard, const struct mesh_head *head,
+void call_on_working(struct partition_shard *shard, const struct peer_head *head,
                      struct bytes body);
-void call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
+void call_on_piece(struct partition_shard *shard, const struct peer_head *head, struct bytes body);
 /* call_on_lost - tell the pending calls that replies from @node may have been lost. */
 void call_on_lost(struct partition_shard *shard, uint32_t node);
-void serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body);
+void serve_on_call(struct partition_shard *shard, const struct peer_head *head, struct bytes body);
 
 /* The format of a call:
  * u64 id | u16 the caller's shard | u8 op | u8 kind | u8 level | u32 generation | u64 stale_ns |

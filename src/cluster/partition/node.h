@@ -122,9 +122,8 @@ struct partition_options {
     /* This node. A member of the root needs only the zone, the client address and the flag NO_DATA.
      */
     struct partition_node self;
-    const struct skein_key *key;          /* copied; NULL for plaintext */
-    const struct skein_key *previous_key; /* during a rotation, or NULL; borrowed while opening */
-    struct detector *detector;            /* outlives the host */
+    const struct skein_key *key; /* copied; NULL for plaintext */
+    struct detector *detector;   /* outlives the host */
     /* Whether the root's leader creates a map by itself. Otherwise the first partition_update does,
      * with a manual policy. */
     bool creates_map;

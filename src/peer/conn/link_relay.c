@@ -8,6 +8,7 @@
 #include "obs/log.h"
 #include "peer/conn/link_tcp_internal.h"
 #include "peer/durations.h"
+#include "peer/node.h"
 #include "skein/group.h"
 #include "skein/shard.h"
 
@@ -68,7 +69,7 @@ put_credential(void *owner, const struct skein_public_key *relay, struct wire_wr
 /*
  * Handles a relay's refusal. An expired or used ticket stops the node at once, because the node may
  * be unable to reach the leader to learn that. Any other verdict may come from a relay whose log is
- * behind, so the replica or the link's guest decides from the details.
+ * behind, so the replica or the mesh's owner decides from the details.
  */
 static void
 on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict,
@@ -76,8 +77,8 @@ on_refused(void *owner, const struct skein_public_key *relay, uint8_t verdict,
 {
     struct link_tcp *tcp = owner;
     const struct replica_relays *relays = &tcp->relaying.relays;
-    if (tcp->guest && tcp->relaying.guest_refusals)
-        tcp->relaying.guest_refusals->on_refused(tcp->guest, relay, details);
+    if (tcp->base.node && tcp->base.node->accepts_shards && tcp->relaying.mesh_refusals)
+        tcp->relaying.mesh_refusals->on_refused(tcp->relaying.refusals_owner, relay, details);
     if (!member_with(tcp, relay) || verdict >= LINK_VERDICT_END)
         return;
     struct link_refusal *refusal =
@@ -230,17 +231,21 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
                                        .is_undecided = verdict == LINK_NOT_YET};
     if (node != 0 && relaying->explain && (verdict == LINK_WRONG_NODE || verdict == LINK_WRONG_KEY))
         relaying->explain(tcp->handler->owner, node, key, refusal.details);
-    else if (credential.count == 0 && tcp->guest && relaying->guest_refusals)
-        relaying->guest_refusals->explain(tcp->guest, refusal.details);
+    else if (credential.count == 0 && tcp->base.node && tcp->base.node->accepts_shards &&
+             relaying->mesh_refusals)
+        relaying->mesh_refusals->explain(tcp->relaying.refusals_owner, refusal.details);
     return refusal;
 }
 
 void
-link_relay_share_refusals(struct replica_link *link, const struct link_guest_refusals *refusals)
+link_relay_share_refusals(struct replica_link *link, const struct link_mesh_refusals *refusals,
+                          void *owner)
 {
     struct link_tcp *tcp = link_tcp_of(link);
-    if (tcp)
-        tcp->relaying.guest_refusals = refusals;
+    if (!tcp)
+        return;
+    tcp->relaying.mesh_refusals = refusals;
+    tcp->relaying.refusals_owner = owner;
 }
 
 void

@@ -19,6 +19,7 @@
 
 struct replica;
 struct skein_quic;
+struct skein_stream;
 
 /* replica_link_of - the link of a replica's node. */
 struct replica_link *replica_link_of(const struct replica *replica);
@@ -47,20 +48,19 @@ typedef void link_explain_fn(void *owner, uint32_t node, const struct skein_publ
                              uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
 void link_relay_explain_refusals(struct replica_link *link, link_explain_fn *explain);
 
-/* The link's guest is the protocol that shares its port (link_tcp.h). Some nodes are known only to
- * the guest, and present no credential to a relay. These callbacks let the guest explain why a
- * relay refuses such a node, and receive that explanation. */
-struct link_guest_refusals {
+/* A node that is not a member presents no credential to a relay. These callbacks let the owner of
+ * the mesh explain why a relay refuses such a node, and handle such a refusal. */
+struct link_mesh_refusals {
     /* Fills in what this node's relay tells a key that it refuses. */
-    void (*explain)(struct link_guest *guest, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
+    void (*explain)(void *owner, uint8_t out_details[LINK_REFUSAL_DETAILS_BYTES]);
     /* The relay with the key @relay has refused this node. */
-    void (*on_refused)(struct link_guest *guest, const struct skein_public_key *relay,
+    void (*on_refused)(void *owner, const struct skein_public_key *relay,
                        const uint8_t details[LINK_REFUSAL_DETAILS_BYTES]);
 };
-/* link_relay_share_refusals - set the callbacks for the guest's refusals. @refusals is borrowed,
- * and is used while the link has a guest. */
-void link_relay_share_refusals(struct replica_link *link,
-                               const struct link_guest_refusals *refusals);
+/* link_relay_share_refusals - set those callbacks. @refusals is borrowed, and is used while the
+ * node accepts the connections of shards. */
+void link_relay_share_refusals(struct replica_link *link, const struct link_mesh_refusals *refusals,
+                               void *owner);
 
 struct link_refusal {
     uint64_t at_ns; /* 0: there was none */
@@ -80,7 +80,7 @@ struct link_path {
  * direction is relayed. */
 struct link_path link_path_to(const struct replica_link *link, const struct skein_public_key *key);
 
-/* link_relay_dial - open a stream to the guest of @peer, on the link's own connection with that
+/* link_relay_dial - open a stream for a shard to @peer, on the link's own connection with that
  * node. Suspends, and needs a large stack. **Returns** 0; as skein_quic_pool_stream. */
 int link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
                     struct skein_stream **out_stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;

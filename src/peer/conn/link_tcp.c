@@ -27,7 +27,7 @@ of_link(struct replica_link *link)
 struct link_tcp_outbound *
 link_tcp_find(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 {
-    skein_assert(channel < LINK_CHANNEL_END);
+    skein_assert(channel < LINK_MEMBER_END);
     list_for_each (link, &tcp->outbounds) {
         struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
         if (out->node == node && out->channel == channel && !out->gone)
@@ -118,7 +118,7 @@ tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
 }
 
 static int
-put(struct link_tcp_lane *lane, struct bytes message)
+put(struct link_tcp_lane *lane, struct bytes message, bool is_bulk)
 {
     struct link_tcp_outbound *out = lane->out;
     struct link_tcp *tcp = out->tcp;
@@ -127,18 +127,14 @@ put(struct link_tcp_lane *lane, struct bytes message)
         tcp->stats.dropped_unconnected++;
         return -SKEIN_EAGAIN;
     }
-    uint64_t cost = message.count + sizeof(struct link_tcp_message);
-    if (lane->count > 0 && lane->bytes + cost > tcp->queue_bytes_max) {
+    struct peer_queue *queue = &lane->messages;
+    bool is_full =
+        queue->waiting.bytes > 0 &&
+        queue->waiting.bytes + queue->writing.bytes + message.count > tcp->queue_bytes_max;
+    if (is_full || !peer_queue_put(queue, &(struct peer_parts){.rest = message}, is_bulk)) {
         tcp->stats.dropped_queue_full++;
         return -SKEIN_EAGAIN;
     }
-    mem_grow(&lane->queue, &lane->capacity, lane->count, sizeof *lane->queue);
-    struct link_tcp_message *slot = &lane->queue[lane->count++];
-    link_frame_header(slot->header, message.data, message.count);
-    slot->payload = bytes_ref(message);
-    slot->is_bulk = false;
-    lane->bytes += cost;
-    skein_wake_all(&lane->wake);
     return 0;
 }
 
@@ -181,7 +177,7 @@ static int
 tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
 {
     struct link_tcp_outbound *out = choose(of_link(link), node, channel_of(message));
-    return out ? put(&out->main, message) : -SKEIN_ENOTFOUND;
+    return out ? put(&out->main, message, false) : -SKEIN_ENOTFOUND;
 }
 
 int
@@ -191,12 +187,7 @@ link_send_bulk(struct replica_link *link, uint32_t node, struct bytes message)
     struct link_tcp_outbound *out = tcp ? choose(tcp, node, channel_of(message)) : NULL;
     if (!out)
         return link->ops->send(link, node, message);
-    int rc = put(&out->main, message);
-    if (rc == 0) {
-        out->main.queue[out->main.count - 1].is_bulk = true;
-        out->main.bulk_count++;
-    }
-    return rc;
+    return put(&out->main, message, true);
 }
 
 /*
@@ -209,8 +200,10 @@ choose_ahead(struct link_tcp *tcp, uint32_t node, struct bytes message)
 {
     if (tcp->secure && message.data[0] == LINK_KIND_RAFT) {
         struct link_tcp_outbound *appends = link_tcp_find(tcp, node, LINK_APPENDS);
-        const struct link_tcp_conn *conn = appends ? link_tcp_carrier(appends) : NULL;
-        if (conn && appends->main.bytes == 0 && skein_stream_socket(conn->stream) >= 0)
+        const struct peer_conn *conn = appends ? link_tcp_carrier(appends) : NULL;
+        if (conn &&
+            appends->main.messages.waiting.bytes + appends->main.messages.writing.bytes == 0 &&
+            skein_stream_socket(conn->stream) >= 0)
             return appends;
     }
     return choose(tcp, node, LINK_CONTROL);
@@ -224,17 +217,16 @@ tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
     struct link_tcp_outbound *out = choose_ahead(of_link(link), node, message);
     if (!out)
         return -SKEIN_ENOTFOUND;
-    bool busy = out->channel == LINK_PLAIN &&
-                (out->main.bytes > LINK_TCP_UNSENT_BYTES || out->main.bulk_count > 0) &&
+    bool busy = out->channel == LINK_PLAIN && peer_queue_is_busy(&out->main.messages) &&
                 link_tcp_standby(out);
-    return put(busy ? &out->ahead : &out->main, message);
+    return put(busy ? &out->ahead : &out->main, message, false);
 }
 
 static int
 tcp_send_aside(struct replica_link *link, uint32_t node, struct bytes message)
 {
     struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
-    return out && link_tcp_standby(out) ? put(&out->ahead, message) : -SKEIN_ENOTFOUND;
+    return out && link_tcp_standby(out) ? put(&out->ahead, message, false) : -SKEIN_ENOTFOUND;
 }
 
 static bool
@@ -247,9 +239,9 @@ tcp_connected(struct replica_link *link, uint32_t node)
 static bool
 tcp_peer_key(struct replica_link *link, uint32_t node, struct skein_public_key *out_key)
 {
-    for (enum link_channel channel = LINK_CONTROL; channel < LINK_CHANNEL_END; channel++) {
+    for (enum link_channel channel = LINK_CONTROL; channel < LINK_MEMBER_END; channel++) {
         const struct link_tcp_outbound *out = link_tcp_find(of_link(link), node, channel);
-        const struct link_tcp_conn *conn = out ? link_tcp_carrier(out) : NULL;
+        const struct peer_conn *conn = out ? link_tcp_carrier(out) : NULL;
         if (!conn)
             return false;
         *out_key = conn->key;
@@ -277,7 +269,7 @@ static bool
 tcp_is_previous(struct replica_link *link, uint32_t node)
 {
     const struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
-    const struct link_tcp_conn *conn = out ? link_tcp_carrier(out) : NULL;
+    const struct peer_conn *conn = out ? link_tcp_carrier(out) : NULL;
     return conn && conn->version < LINK_VERSION_MAX;
 }
 
@@ -290,11 +282,9 @@ tcp_stats(struct replica_link *link, struct replica_link_stats *out_stats)
 static void
 free_lane(struct link_tcp_lane *lane)
 {
-    skein_assert(!lane->writing && (lane->count == 0) == (lane->bytes == 0));
-    for (size_t i = 0; i < lane->count; i++)
-        bytes_unref(&lane->queue[i].payload);
-    lane->out->tcp->stats.dropped_unconnected += lane->count;
-    mem_free(lane->queue);
+    skein_assert(!lane->writing);
+    lane->out->tcp->stats.dropped_unconnected += lane->messages.waiting.message_count;
+    peer_queue_clear(&lane->messages);
 }
 
 static void
@@ -328,8 +318,8 @@ add_outbound(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
     skein_waitq_init(&out->control_up);
     skein_scope_init(&out->scope);
     out->main.out = out->ahead.out = out;
-    skein_waitq_init(&out->main.wake);
-    skein_waitq_init(&out->ahead.wake);
+    peer_queue_init(&out->main.messages);
+    peer_queue_init(&out->ahead.messages);
     skein_waitq_init(&out->idle);
     list_push_back(&tcp->outbounds, &out->link);
     return out;
@@ -352,7 +342,7 @@ drop_outbound(struct link_tcp_outbound *out)
 static void
 tcp_drop_peer(struct replica_link *link, uint32_t node)
 {
-    for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END; channel++) {
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_MEMBER_END; channel++) {
         struct link_tcp_outbound *out = link_tcp_find(of_link(link), node, channel);
         if (out)
             drop_outbound(out);
@@ -380,7 +370,7 @@ is_allowed(const struct link_tcp *tcp, const struct replica_peer *peer, enum lin
 static void
 change_key(struct link_tcp_outbound *out, const struct skein_public_key *key)
 {
-    struct link_tcp_conn *conns[] = {out->dialled, out->accepted};
+    struct peer_conn *conns[] = {out->dialled, out->accepted};
     for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
         if (conns[i] && !skein_public_key_equal(&conns[i]->key, key))
             skein_scope_cancel(conns[i]->scope);
@@ -418,7 +408,7 @@ tcp_set_peer(struct replica_link *link, const struct replica_peer *peer)
         return 0;
     (void)peer_table_listing(tcp->peer_table, PEER_MEMBERS, peer->node, &before);
     peer_table_set_member(tcp->peer_table, peer);
-    for (enum link_channel channel = LINK_PLAIN; channel < LINK_CHANNEL_END && rc == 0; channel++)
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_MEMBER_END && rc == 0; channel++)
         rc = set_channel(tcp, &before, peer, channel);
     return rc == 0 && !choose(tcp, peer->node, LINK_CONTROL) ? -SKEIN_EIDENTITY : rc;
 }
@@ -471,13 +461,6 @@ struct link_tcp *
 link_tcp_of(const struct replica_link *link)
 {
     return link && link->ops == &tcp_ops ? of_link((struct replica_link *)(uintptr_t)link) : NULL;
-}
-
-void
-link_tcp_share_port(struct replica_link *link, struct link_guest *guest)
-{
-    if (link->ops == &tcp_ops)
-        of_link(link)->guest = guest;
 }
 
 struct skein_addr

@@ -12,11 +12,12 @@
 #include "skein/file.h"
 #include "skein/socket.h"
 #include "obs/log.h"
+#include "peer/conn/mesh.h"
 #include "peer/table/entry.h"
 #include "skein/error.h"
 
 void
-link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct link_tcp_conn *except)
+link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct peer_conn *except)
 {
     list_for_each (link, &out->tcp->inbounds) {
         struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
@@ -27,10 +28,11 @@ link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct link_t
 
 /* Whether the other end of @conn may speak as @node. */
 static enum link_verdict
-authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credential)
+authorize(const struct peer_conn *conn, uint32_t node, struct bytes credential)
 {
-    const struct replica_link_handler *handler = conn->tcp->handler;
-    const struct link_tcp_outbound *out = link_tcp_find(conn->tcp, node, conn->channel);
+    struct link_tcp *tcp = conn->owner;
+    const struct replica_link_handler *handler = tcp->handler;
+    const struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
     /* Answer "not yet" while the members are unknown, because a refusal would wrongly tell a member
      * that it was removed. */
     if (!handler)
@@ -38,8 +40,8 @@ authorize(const struct link_tcp_conn *conn, uint32_t node, struct bytes credenti
     if (conn->channel == LINK_PLAIN && out)
         return LINK_WELCOME;
     if (conn->channel == LINK_PLAIN)
-        return link_tcp_find(conn->tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
-    if (out && peer_table_admits(conn->tcp->peer_table, PEER_MEMBERS, node, &conn->key, credential))
+        return link_tcp_find(tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
+    if (out && peer_table_admits(tcp->peer_table, PEER_MEMBERS, node, &conn->key, credential))
         return LINK_WELCOME;
     if (node == LINK_RELAY_APPLICANT)
         return LINK_WRONG_NODE;
@@ -64,144 +66,80 @@ refine_refusal(const struct link_tcp *tcp, enum link_verdict verdict,
 }
 
 static void
-judge(struct link_tcp_conn *conn, struct bytes payload, struct link_answer *out_answer,
-      uint32_t *out_node, uint16_t *out_version)
+deny(struct peer_conn *conn, uint32_t node, enum link_verdict verdict)
 {
-    const struct link_tcp *tcp = conn->tcp;
-    struct link_hello hello;
-    struct bytes credential = {0};
-    int rc = replica_key_is_set(&conn->key)
-                 ? link_keyed_hello_decode(payload, &hello, &conn->channel, &credential)
-                 : link_hello_decode(payload, &hello);
-    *out_answer =
-        (struct link_answer){rc == -SKEIN_EFORMAT ? LINK_WRONG_VERSION : LINK_VERDICT_END, {0, 0}};
-    if (rc < 0)
-        return;
-    *out_node = hello.from;
-    *out_version = link_versions_choose(tcp->versions, hello.versions);
-    out_answer->versions = tcp->versions;
-    if (*out_version == 0)
-        out_answer->verdict = LINK_WRONG_VERSION;
-    else if (strcmp(hello.name, tcp->cluster_name) != 0)
-        out_answer->verdict = LINK_WRONG_CLUSTER;
-    else if (hello.to != tcp->node)
-        out_answer->verdict = LINK_WRONG_NODE;
-    else
-        out_answer->verdict = authorize(conn, hello.from, credential);
-    out_answer->verdict = refine_refusal(tcp, out_answer->verdict, &hello, credential);
-    if (out_answer->verdict == LINK_WELCOME)
-        out_answer->versions = (struct link_versions){*out_version, *out_version};
-}
-
-static void
-deny(struct link_tcp_conn *conn, uint32_t node, enum link_verdict verdict)
-{
+    struct link_tcp *tcp = conn->owner;
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "none";
-    if (verdict == LINK_NOT_YET)
-        return;
     if (replica_key_is_set(&conn->key))
         skein_public_key_format(&conn->key, key);
-    conn->tcp->stats.refused++;
-    obs_log(OBS_WARN, "link", "connection refused", "node=%u from=%u key=%s why=\"%s\"",
-            conn->tcp->node, node, key, link_verdict_text(verdict));
+    tcp->stats.refused++;
+    obs_log(OBS_WARN, "link", "connection refused", "node=%u from=%u key=%s why=\"%s\"", tcp->node,
+            node, key, link_verdict_text(verdict));
 }
-
-static bool
-give_to_guest(struct link_tcp_conn *conn, struct bytes payload)
-{
-    struct link_tcp_inbound *in = BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
-    struct link_guest *guest = conn->tcp->guest;
-    bool may_be_guest =
-        in->is_socket ? !replica_key_is_set(&conn->key) : link_relays(&conn->tcp->base) != NULL;
-    if (!may_be_guest || payload.count < 8 || wire_load(payload.data, 8) != LINK_GUEST_MAGIC)
-        return false;
-    if (in->is_socket && payload.count > 8 &&
-        (payload.data[8] == PING_PLAINTEXT || payload.data[8] == PING_KEYED)) {
-        ping_accept(conn->tcp->peer_table, socket_stream_take(in->innermost), payload);
-        return true;
-    }
-    /* Refuse without a warning, because the port opens before the guest starts and closes after it
-     * stops. */
-    if (!guest) {
-        conn->tcp->stats.refused++;
-    } else if (in->is_socket) {
-        guest->on_connection(guest, socket_stream_take(in->innermost), payload);
-    } else {
-        guest->on_stream(guest, conn->stream, payload);
-        conn->stream = NULL;
-    }
-    return true;
-}
-
-static size_t
-put_loading(uint8_t *frame, const struct link_loading *loading)
-{
-    link_loading_encode(frame + LINK_FRAME_HEADER_BYTES, loading);
-    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, LINK_LOADING_BYTES);
-    return LINK_FRAME_HEADER_BYTES + LINK_LOADING_BYTES;
-}
-
-/* Writes the reason why @node must wait. The text is padded with zeros, so that the frame's length
- * distinguishes it from a struct link_loading. */
-static size_t
-put_reason(uint8_t *frame, const struct replica_link_handler *handler, uint32_t node)
-{
-    const char *reason = handler->explain_wait ? handler->explain_wait(handler->owner, node) : NULL;
-    if (!reason)
-        return 0;
-    memset(frame + LINK_FRAME_HEADER_BYTES, 0, LINK_REASON_BYTES);
-    memcpy(frame + LINK_FRAME_HEADER_BYTES, reason, strnlen(reason, LINK_REASON_BYTES - 1));
-    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, LINK_REASON_BYTES);
-    return LINK_FRAME_HEADER_BYTES + LINK_REASON_BYTES;
-}
-_Static_assert(LINK_REASON_BYTES > LINK_LOADING_BYTES, "a buffer for a reason holds the figures");
 
 /* Returns the key that the table lists for @node, or without a listing the key of @conn. */
 static struct skein_public_key
-listed_key(const struct link_tcp_conn *conn, uint32_t node)
+listed_key(const struct peer_conn *conn, uint32_t node)
 {
+    struct link_tcp *tcp = conn->owner;
     struct replica_peer peer = {.key = conn->key};
-    (void)peer_table_listing(conn->tcp->peer_table, PEER_MEMBERS, node, &peer);
+    (void)peer_table_listing(tcp->peer_table, PEER_MEMBERS, node, &peer);
     return peer.key;
 }
 
-/* Answers a hello with a verdict in one frame. A malformed hello gets no answer. */
-static int
-answer_hello(struct link_tcp_conn *conn, struct bytes payload)
+static struct link_tcp_inbound *
+inbound_of(struct peer_conn *conn)
 {
-    struct link_tcp *tcp = conn->tcp;
-    uint32_t node = 0;
-    uint16_t version = 0;
-    struct link_answer answer;
-    if (give_to_guest(conn, payload))
-        return -SKEIN_ECLOSED;
-    judge(conn, payload, &answer, &node, &version);
-    if (answer.verdict == LINK_VERDICT_END) {
-        link_tcp_refuse(conn, "the peer's first message is not a handshake");
-        return -SKEIN_EPROTO;
+    return BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
+}
+
+/* Says why @node must wait. A reason is padded with zeros, so that its length distinguishes it from
+ * a struct link_loading. */
+static void
+explain_wait(const struct link_tcp *tcp, uint32_t node, struct peer_answer *answer)
+{
+    const struct replica_link_handler *handler = tcp->handler;
+    _Static_assert(LINK_REASON_BYTES > LINK_LOADING_BYTES, "the details hold the figures");
+    if (!handler) {
+        link_loading_encode(answer->details, &tcp->loading);
+        answer->details_bytes = LINK_LOADING_BYTES;
+        return;
     }
-    tcp->stats.verdicts[answer.verdict]++;
-    const struct skein_public_key listed = listed_key(conn, node);
-    uint8_t frame[2 * LINK_FRAME_HEADER_BYTES + LINK_ANSWER_BYTES_MAX + LINK_REASON_BYTES];
-    size_t count = link_answer_encode(frame + LINK_FRAME_HEADER_BYTES, &answer);
-    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, count);
-    if (!tcp->handler && answer.verdict == LINK_NOT_YET)
-        count += put_loading(frame + LINK_FRAME_HEADER_BYTES + count, &tcp->loading);
-    else if (answer.verdict == LINK_NOT_YET)
-        count += put_reason(frame + LINK_FRAME_HEADER_BYTES + count, tcp->handler, node);
-    int rc = skein_stream_write(conn->stream, frame, LINK_FRAME_HEADER_BYTES + count,
-                                skein_deadline_in(LINK_TCP_HELLO_NS));
-    if (rc < 0)
-        return rc;
-    if (answer.verdict != LINK_WELCOME) {
-        deny(conn, node, answer.verdict);
-        return -SKEIN_EPROTO;
-    }
+    const char *reason = handler->explain_wait ? handler->explain_wait(handler->owner, node) : NULL;
+    if (!reason)
+        return;
+    memcpy(answer->details, reason, strnlen(reason, LINK_REASON_BYTES - 1));
+    answer->details_bytes = LINK_REASON_BYTES;
+}
+
+static void
+judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_answer *answer)
+{
+    struct link_tcp *tcp = conn->owner;
+    uint32_t node = greeting->hello.from;
+    if (answer->verdict == LINK_WELCOME)
+        answer->verdict = authorize(conn, node, greeting->credential);
+    answer->verdict = refine_refusal(tcp, answer->verdict, &greeting->hello, greeting->credential);
+    tcp->stats.verdicts[answer->verdict]++;
+    inbound_of(conn)->listed = listed_key(conn, node);
+    if (answer->verdict == LINK_NOT_YET)
+        explain_wait(tcp, node, answer);
+    else if (answer->verdict != LINK_WELCOME)
+        deny(conn, node, answer->verdict);
+}
+
+/* Makes the welcomed @conn its peer's accepted connection. */
+static int
+attach(struct peer_conn *conn)
+{
+    struct link_tcp *tcp = conn->owner;
+    uint32_t node = conn->node;
     /* Look the peer up again. It may have been dropped, or its key replaced, while the write was
      * suspended. */
     struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
     const struct skein_public_key listed_now = listed_key(conn, node);
-    if (!out || (conn->channel != LINK_PLAIN && !skein_public_key_equal(&listed_now, &listed)))
+    if (!out || (conn->channel != LINK_PLAIN &&
+                 !skein_public_key_equal(&listed_now, &inbound_of(conn)->listed)))
         return -SKEIN_ECLOSED;
     /*
      * Report the old connection as lost, because a dialler that reconnects has abandoned it. The
@@ -211,14 +149,13 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
     if (out->accepted && link_tcp_carrier(out) == out->accepted)
         tcp->handler->on_lost(tcp->handler->owner, node);
     link_tcp_cancel_inbound(out, conn);
-    net_guard_leave(&BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn)->stranger);
-    conn->version = version;
+    net_guard_leave(&inbound_of(conn)->stranger);
     link_tcp_conn_up(conn, out, false);
     if (conn->channel > LINK_CONTROL)
         return 0;
-    tcp->stats.welcomed_older += version < tcp->versions.max;
+    tcp->stats.welcomed_older += conn->version < tcp->versions.max;
     obs_log(OBS_INFO, "link", "peer connected", "node=%u from=%u version=%u encrypted=%d",
-            tcp->node, node, version, conn->channel != LINK_PLAIN);
+            tcp->node, node, conn->version, conn->channel != LINK_PLAIN);
     return 0;
 }
 
@@ -227,14 +164,14 @@ answer_hello(struct link_tcp_conn *conn, struct bytes payload)
 static int
 authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
 {
-    struct link_tcp_conn *conn = &in->conn;
-    struct skein_identity identity;
-    if (!conn->tcp->secure)
+    struct peer_conn *conn = &in->conn;
+    struct link_tcp *tcp = conn->owner;
+    if (!tcp->secure)
         return 0;
-    int rc = in->is_socket ? link_secure_accept(conn->tcp->secure, &conn->stream, deadline_ns) : 0;
+    int rc = in->is_socket ? link_secure_accept(tcp->secure, &conn->stream, deadline_ns) : 0;
     if (rc == LINK_SECURE_TUNNEL) {
-        if (conn->tcp->relaying.server)
-            quic_relay_take_tcp(conn->tcp->relaying.server, socket_stream_take(in->innermost));
+        if (tcp->relaying.server)
+            quic_relay_take_tcp(tcp->relaying.server, socket_stream_take(in->innermost));
         else
             link_tcp_refuse(conn, "the peer takes this node for a relay, which it is not");
         return -SKEIN_ECLOSED;
@@ -245,32 +182,77 @@ authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
                             "the peer did not complete a TLS handshake with a raw public key");
         return rc;
     }
-    skein_stream_identity(conn->stream, &identity);
-    if (identity.kind == SKEIN_IDENTITY_KEY) {
-        memcpy(conn->key.bytes, identity.key, sizeof conn->key.bytes);
-        conn->parser.limit_bytes = LINK_KEYED_HELLO_BYTES_MAX;
-    }
+    peer_conn_note_key(conn);
     return 0;
+}
+
+/* Gives a connection that has begun with a preface, in @frame, to the pings or to the mesh. */
+static void
+hand_over(struct link_tcp_inbound *in, enum link_channel channel, struct bytes frame)
+{
+    struct peer_conn *conn = &in->conn;
+    struct link_tcp *tcp = conn->owner;
+    const struct peer_node *node = tcp->base.node;
+    /* A socket cannot move once it runs TLS, and only relays make a shard use QUIC. */
+    bool may_move = in->is_socket ? !replica_key_is_set(&conn->key)
+                                  : channel == LINK_SHARD && link_relays(&tcp->base);
+    if (!may_move) {
+        link_tcp_refuse(conn, "the peer's first message is not a handshake");
+    } else if (channel == LINK_PINGS) {
+        ping_accept(tcp->peer_table, socket_stream_take(in->innermost), frame);
+    } else if (!node->accepts_shards) {
+        /* Do not warn, because the port opens before the mesh starts and closes after it stops. */
+        tcp->stats.refused++;
+    } else if (in->is_socket) {
+        mesh_take(node->shards[0]->mesh, socket_stream_take(in->innermost), NULL, frame);
+    } else {
+        mesh_take(node->shards[0]->mesh, -1, conn->stream, frame);
+        conn->stream = NULL;
+    }
+}
+
+/* **Returns** 0 if the connection now belongs to a member, or an error. */
+static int
+shake_hands(struct link_tcp_inbound *in, uint64_t deadline_ns)
+{
+    struct peer_conn *conn = &in->conn;
+    struct peer_greeting greeting;
+    struct bytes frame;
+    bool is_keyed = replica_key_is_set(&conn->key);
+    int rc = peer_conn_read_frame(
+        conn, is_keyed ? LINK_KEYED_HELLO_BYTES_MAX : LINK_HELLO_BYTES_MAX, &frame, deadline_ns);
+    if (conn->fault)
+        link_tcp_refuse(conn, conn->fault);
+    else if (rc == -SKEIN_ETIMEDOUT)
+        link_tcp_refuse(conn, "the peer did not send its handshake in time");
+    if (rc < 0)
+        return rc;
+    const struct peer_end end = link_tcp_end(conn->owner);
+    rc = peer_greeting_decode(frame, is_keyed, &greeting);
+    if (rc < 0) {
+        link_tcp_refuse(conn, "the peer's first message is not a handshake");
+    } else if (greeting.channel >= LINK_MEMBER_END) {
+        hand_over(in, greeting.channel, frame);
+        rc = -SKEIN_ECLOSED;
+    } else {
+        rc = peer_conn_accept(conn, &end, &greeting, judge, skein_deadline_in(LINK_TCP_HELLO_NS));
+    }
+    bytes_unref(&frame);
+    return rc < 0 ? rc : attach(conn);
 }
 
 static void
 read_inbound(void *arg)
 {
     struct link_tcp_inbound *in = arg;
-    struct link_tcp_conn *conn = &in->conn;
-    uint64_t hello_deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
-    int rc = authenticate(in, hello_deadline_ns);
-    while (rc == 0) {
-        uint64_t deadline_ns = conn->node ? SKEIN_NEVER : hello_deadline_ns;
-        uint8_t *data;
-        ssize_t n = link_tcp_conn_read(conn, &data, deadline_ns);
-        if (n == -SKEIN_ETIMEDOUT)
-            link_tcp_refuse(conn, "the peer did not send its handshake in time");
-        rc = n <= 0 ? -SKEIN_EEOF : link_tcp_conn_take(conn, data, (size_t)n, answer_hello);
-    }
+    struct peer_conn *conn = &in->conn;
+    struct link_tcp *tcp = conn->owner;
+    uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
+    if (authenticate(in, deadline_ns) == 0 && shake_hands(in, deadline_ns) == 0)
+        (void)link_tcp_receive(conn);
     link_tcp_conn_close(conn);
     if (in->is_socket)
-        skein_acceptor_release(&conn->tcp->acceptor);
+        skein_acceptor_release(&tcp->acceptor);
     net_guard_leave(&in->stranger);
     in->done = true;
 }
@@ -282,7 +264,6 @@ free_inbound(struct link_tcp *tcp, struct link_tcp_inbound *in)
     net_guard_leave(&in->stranger);
     skein_scope_join(&in->scope);
     tcp->inbound_count--;
-    link_tcp_conn_deinit(&in->conn);
     mem_free(in);
 }
 
@@ -301,7 +282,7 @@ begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket,
 {
     struct link_tcp_inbound *in = mem_zalloc(sizeof *in);
     skein_scope_init(&in->scope);
-    link_tcp_conn_init(&in->conn, tcp, &in->scope, stream);
+    in->conn = (struct peer_conn){.owner = tcp, .scope = &in->scope, .stream = stream};
     in->is_socket = is_socket;
     in->innermost = stream;
     list_push_back(&tcp->inbounds, &in->link);

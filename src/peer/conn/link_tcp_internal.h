@@ -11,14 +11,14 @@
 #include "skein/stream.h"
 #include "peer/link_frame.h"
 #include "peer/table/addresses.h"
+#include "peer/conn/handshake.h"
 #include "peer/conn/link_relay.h"
 #include "peer/transport/link_secure.h"
 #include "peer/transport/link_tcp.h"
 
 #define LINK_TCP_INBOUND_MAX 64u
 /* The additional inbound connections that a link with keys allows. */
-#define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_CHANNEL_END - 1u))
-#define LINK_TCP_RECEIVE_BYTES ((size_t)32 << 10)
+#define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_MEMBER_END - 1u))
 #define LINK_TCP_HELLO_NS (5 * SECOND_NS)
 /* The limit on unsent bytes in a socket's buffer. It is small, so that the link's own queue shows
  * nearly all the data that a new message has to wait for. */
@@ -33,38 +33,11 @@
 /* On loopback, a closed port is dialled without a backoff, so that a first start can be quick. */
 #define LINK_TCP_REDIAL_LOOPBACK_NS (LINK_TCP_BACKOFF_MIN_NS + 200 * MS_NS)
 
-struct link_tcp_message {
-    uint8_t header[LINK_FRAME_HEADER_BYTES];
-    bool is_bulk; /* queued by link_send_bulk */
-    struct bytes payload;
-};
-
-/* One connection, dialled or accepted, which carries messages in both directions after the hello. A
- * reader fiber owns it, and the peer's writer fibers send on it. */
-struct link_tcp_conn {
-    struct link_tcp *tcp;
-    struct skein_scope *scope; /* the reader's scope, so that it can be cancelled alone */
-    struct skein_stream *stream;
-    uint32_t node; /* 0 before the hello */
-    enum link_channel channel;
-    uint16_t version;            /* the version that the handshake has chosen */
-    struct skein_public_key key; /* the key that the peer has proved; all zero on plaintext */
-    struct link_frame_parser parser;
-    uint8_t *buffer;
-    struct bulk_writer *bulk; /* NULL until it has carried a bulk message */
-    bool hung_up;             /* a read or write has failed with an error of link_is_hang_up */
-};
-
 /* A queue of messages for a peer, which has its own writer fiber. */
 struct link_tcp_lane {
     struct link_tcp_outbound *out;
-    struct link_tcp_conn *writing; /* the connection being written to, or NULL */
-    struct link_tcp_message *queue;
-    size_t count;
-    size_t capacity;
-    uint64_t bytes;      /* the size of the queue, including messages being sent */
-    uint32_t bulk_count; /* the number of bulk messages, including those being sent */
-    struct skein_waitq wake;
+    struct peer_conn *writing; /* the connection being written to, or NULL */
+    struct peer_queue messages;
 };
 
 /* One channel to one peer. It has a fiber that dials the peer, and a queue of messages (a lane).
@@ -78,12 +51,11 @@ struct link_tcp_outbound {
     uint32_t node;
     enum link_channel channel;
     struct skein_waitq control_up; /* signalled when the peer's control channel is connected */
-    struct link_tcp_conn *dialled, *accepted; /* each is NULL unless that connection is up */
-    struct link_tcp_lane main;                /* sends on the carrier connection */
-    struct link_tcp_lane ahead;               /* bypasses `main` on the standby connection */
-    struct skein_waitq idle;                  /* signalled when a writer finishes a write */
-    struct skein_addr dialled_addr;           /* the address of the last attempt */
-    int last_error;   /* the last connection error; logged when it changes */
+    struct peer_conn *dialled, *accepted; /* each is NULL unless that connection is up */
+    struct link_tcp_lane main;            /* sends on the carrier connection */
+    struct link_tcp_lane ahead;           /* bypasses `main` on the standby connection */
+    struct skein_waitq idle;              /* signalled when a writer finishes a write */
+    int last_error;                       /* the last connection error; logged when it changes */
     int lookup_error; /* the last error in resolving the host name; logged when it changes */
     bool dials_given; /* the last attempt went to the address in the options */
 };
@@ -93,9 +65,10 @@ struct link_tcp_inbound {
     struct skein_list link;
     struct net_guard_entry stranger;
     struct skein_scope scope;
-    struct link_tcp_conn conn;
+    struct peer_conn conn;
     bool is_socket;                 /* it came from the TCP port, and is not a QUIC stream */
     struct skein_stream *innermost; /* the original stream, which conn.stream may wrap */
+    struct skein_public_key listed; /* the listed key of its node when it was judged */
     bool done;
 };
 
@@ -110,7 +83,8 @@ struct link_relaying {
     void (*on_twin)(void *arg);
     void *twin_arg;
     link_explain_fn *explain;
-    const struct link_guest_refusals *guest_refusals;
+    const struct link_mesh_refusals *mesh_refusals;
+    void *refusals_owner;
     struct link_refusal refusals[REPLICA_RELAYS_MAX];
     struct link_addresses addresses;
 };
@@ -125,7 +99,6 @@ struct link_tcp {
     struct link_secure *secure; /* NULL: plaintext only */
     struct skein_dns *dns;      /* opened when the first host name is resolved */
     const struct replica_link_handler *handler;
-    struct link_guest *guest;
     struct peer_table *peer_table;
     struct link_relaying relaying;
     bool lacks_tcp_port; /* the node has no address, so only QUIC reaches it */
@@ -150,41 +123,29 @@ struct link_tcp *link_tcp_of(const struct replica_link *link);
  */
 int link_relay_start(struct link_tcp *tcp, const struct skein_addr *local) SKEIN_MUST_CHECK;
 
-/* ---- link_tcp_conn.c ---- */
-void link_tcp_conn_init(struct link_tcp_conn *conn, struct link_tcp *tcp, struct skein_scope *scope,
-                        struct skein_stream *stream);
-void link_tcp_conn_deinit(struct link_tcp_conn *conn);
+/* ---- link_tcp_conn.c; the `owner` of these connections is the struct link_tcp ---- */
+struct peer_end link_tcp_end(const struct link_tcp *tcp);
 /* link_tcp_conn_up - attach @conn to @out after the hello, so that it carries messages both
  * ways. */
-void link_tcp_conn_up(struct link_tcp_conn *conn, struct link_tcp_outbound *out, bool dialled);
-/*
- * link_tcp_conn_read - read into the connection's buffer, or directly into a long frame's payload.
- * **Returns** the count of bytes at *@out_data; -SKEIN_EEOF; the stream's error.
- */
-ssize_t link_tcp_conn_read(struct link_tcp_conn *conn, uint8_t **out_data, uint64_t deadline_ns);
-/*
- * link_tcp_conn_take - parse @count bytes and deliver the complete frames. The first frame goes to
- * @on_hello if the peer is not identified yet. A negative result means that the connection must be
- * closed.
- */
-int link_tcp_conn_take(struct link_tcp_conn *conn, const uint8_t *data, size_t count,
-                       int (*on_hello)(struct link_tcp_conn *conn, struct bytes payload));
+void link_tcp_conn_up(struct peer_conn *conn, struct link_tcp_outbound *out, bool dialled);
+/* link_tcp_receive - deliver the messages of @conn. **Returns** as peer_conn_receive. */
+int link_tcp_receive(struct peer_conn *conn);
 /*
  * link_tcp_conn_close - stop using @conn, and close it once no writer is sending on it.
  * **Runs on** the reader fiber.
  */
-void link_tcp_conn_close(struct link_tcp_conn *conn);
+void link_tcp_conn_close(struct peer_conn *conn);
 /*
  * link_tcp_carrier - the connection that carries the messages of @out, or NULL. Both sides prefer
  * the connection that the lower-numbered node dialled, so that TCP's acknowledgements are
  * piggybacked on answers.
  */
-struct link_tcp_conn *link_tcp_carrier(const struct link_tcp_outbound *out);
+struct peer_conn *link_tcp_carrier(const struct link_tcp_outbound *out);
 /* link_tcp_standby - the other connection, for use while the carrier is busy; or NULL. */
-struct link_tcp_conn *link_tcp_standby(const struct link_tcp_outbound *out);
+struct peer_conn *link_tcp_standby(const struct link_tcp_outbound *out);
 /* link_tcp_on_hang_up - report @node as down, unless a connection with it is left. */
 void link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node);
-void link_tcp_refuse(struct link_tcp_conn *conn, const char *why);
+void link_tcp_refuse(struct peer_conn *conn, const char *why);
 
 /* ---- link_tcp_write.c ---- */
 /* link_tcp_write - the writer fiber of the struct link_tcp_lane in @arg. */
@@ -208,7 +169,6 @@ void link_tcp_on_stream(void *owner, struct skein_stream *stream);
 /* link_tcp_reap_outbounds - free the dropped outbounds whose fibers have ended. */
 void link_tcp_reap_outbounds(struct link_tcp *tcp);
 /* link_tcp_cancel_inbound - close the accepted connections of @out, other than @except. */
-void link_tcp_cancel_inbound(const struct link_tcp_outbound *out,
-                             const struct link_tcp_conn *except);
+void link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct peer_conn *except);
 
 #endif

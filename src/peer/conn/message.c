@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Chooses the connection for a typed message, and passes arriving messages to their handlers. */
+#include <string.h>
+
 #include "base/copy.h"
-#include "base/wire.h"
-#include "peer/node.h"
+#include "peer/conn/mesh.h"
 #include "skein/error.h"
+
+/* On the link, a message is: u8 LINK_KIND_PEER | 16 bytes cluster id | head | body */
+#define CLUSTER_ID_BYTES 16u
+#define PREFIX_BYTES (1 + CLUSTER_ID_BYTES)
 
 /* Whether the link reaches @node, and that node understands LINK_KIND_PEER. */
 static bool
@@ -11,7 +16,7 @@ goes_by_link(const struct peer_shard *shard, uint32_t node)
 {
     struct replica_link *link = shard->node->link;
     if (shard->index != shard->node->home || node == shard->node->number ||
-        !link->ops->connected(link, node))
+        !shard->node->cluster_id || !link->ops->connected(link, node))
         return false;
     return !link->ops->is_previous || !link->ops->is_previous(link, node);
 }
@@ -22,16 +27,22 @@ peer_way_to(struct peer_shard *shard, uint32_t node)
     struct replica_link *link = shard->node->link;
     if (node == shard->node->number || goes_by_link(shard, node))
         return PEER_WAY_CURRENT;
-    if (shard->index == shard->node->home && link->ops->connected(link, node))
+    if (shard->index == shard->node->home && shard->node->cluster_id &&
+        link->ops->connected(link, node))
         return PEER_WAY_PREVIOUS;
-    return shard->mesh ? shard->mesh_way_to(shard->mesh, node) : PEER_WAY_NONE;
+    if (!shard->mesh || !peer_mesh_connected(shard->mesh, node))
+        return PEER_WAY_NONE;
+    if (node == shard->node->number)
+        return PEER_WAY_CURRENT;
+    uint16_t version = peer_mesh_peer(shard->mesh, node)->queues[0].conn.version;
+    return version < LINK_VERSION_MAX ? PEER_WAY_PREVIOUS : PEER_WAY_CURRENT;
 }
 
 static int
 send_by_link(struct replica_link *link, uint32_t node, const struct peer_head *head,
              struct bytes first, struct bytes rest, bool ahead)
 {
-    size_t count = 1 + PEER_HEAD_BYTES + first.count + rest.count;
+    size_t count = PREFIX_BYTES + PEER_HEAD_BYTES + first.count + rest.count;
     if (count > REPLICA_MESSAGE_BYTES_MAX)
         return -SKEIN_ETOOBIG;
     struct skein_bytes_buf *buf = bytes_try_new(count);
@@ -39,12 +50,10 @@ send_by_link(struct replica_link *link, uint32_t node, const struct peer_head *h
         return -SKEIN_EAGAIN;
     uint8_t *out = buf->data;
     out[0] = LINK_KIND_PEER;
-    out[1] = head->type;
-    wire_store(out + 2, head->from, 2);
-    wire_store(out + 4, head->lane, 2);
-    wire_store(out + 6, head->subject, 4);
-    mem_copy(out + 1 + PEER_HEAD_BYTES, first.data, first.count);
-    mem_copy(out + 1 + PEER_HEAD_BYTES + first.count, rest.data, rest.count);
+    memcpy(out + 1, link->node->cluster_id, CLUSTER_ID_BYTES);
+    peer_head_store(out + PREFIX_BYTES, head);
+    mem_copy(out + PREFIX_BYTES + PEER_HEAD_BYTES, first.data, first.count);
+    mem_copy(out + PREFIX_BYTES + PEER_HEAD_BYTES + first.count, rest.data, rest.count);
     struct bytes message = bytes_of(buf, count);
     int rc = (ahead ? link->ops->send_ahead : link->ops->send)(link, node, message);
     bytes_unref(&message);
@@ -60,7 +69,7 @@ peer_send(struct peer_shard *shard, uint32_t node, const struct peer_head *head,
         return send_by_link(shard->node->link, node, head, first, rest, ahead);
     if (!shard->mesh)
         return -SKEIN_ENOTFOUND;
-    return shard->mesh_send(shard->mesh, node, head, first, rest, ahead);
+    return peer_mesh_send(shard->mesh, node, head, first, rest, ahead ? MESH_AHEAD : MESH_IN_TURN);
 }
 
 void
@@ -81,18 +90,17 @@ peer_deliver(struct peer_shard *shard, const struct peer_head *head, struct byte
 void
 peer_on_link_message(struct peer_node *node, uint32_t from, struct bytes message)
 {
-    struct wire_reader in = wire_reader_of(message.data + 1, message.count - 1);
-    struct peer_head head = {.type = wire_get_u8(&in)};
-    head.from = wire_get_u16(&in);
-    head.lane = wire_get_u16(&in);
-    head.subject = wire_get_u32(&in);
-    if (!node || in.failed || wire_left(&in) == 0 || head.from != from)
+    struct peer_head head;
+    if (!node || !node->cluster_id || message.count < PREFIX_BYTES ||
+        memcmp(message.data + 1, node->cluster_id, CLUSTER_ID_BYTES) != 0)
+        return;
+    message.data += PREFIX_BYTES;
+    message.count -= PREFIX_BYTES;
+    if (!peer_head_take(&message, &head) || head.from != from)
         return;
     struct peer_shard *shard = node->shards[node->home];
-    message.data += 1 + PEER_HEAD_BYTES;
-    message.count -= 1 + PEER_HEAD_BYTES;
-    if (shard->mesh && head.lane % node->shard_count != shard->index)
-        (void)shard->mesh_send(shard->mesh, node->number, &head, message, (struct bytes){0}, false);
+    if (node->accepts_shards && head.lane % node->shard_count != shard->index)
+        (void)mesh_hop(shard->mesh, &head, message, (struct bytes){0});
     else
         peer_deliver(shard, &head, message);
 }

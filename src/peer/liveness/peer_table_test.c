@@ -17,12 +17,15 @@
 #include "base/units.h"
 #include "core/io/echo.h"
 #include "net/identity/digest.h"
+#include "net/stream/socket.h"
+#include "peer/conn/handshake.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/ping_meter.h"
 #include "peer/table/entry.h"
 #include "peer/liveness/peer_path.h"
 #include "skein/shard.h"
 #include "skein/stream.h"
+#include "skein/tls.h"
 #include "tests/support/kernel_backend.h"
 #include "tests/support/ports.h"
 
@@ -191,6 +194,27 @@ answer_pings(void *arg)
     return 0;
 }
 
+/* Reads the first frame of @handle. **Returns** it, or no bytes. */
+static struct bytes
+read_frame(int handle)
+{
+    struct socket_stream stream;
+    struct bytes frame = {0};
+    socket_stream_borrow(&stream, handle);
+    struct peer_conn conn = {.stream = &stream.base};
+    (void)!peer_conn_read_frame(&conn, LINK_HELLO_BYTES_MAX, &frame, SKEIN_NEVER);
+    return frame;
+}
+
+/* Sends the answer to a hello, and the thread's first byte. */
+static int
+welcome(int handle)
+{
+    uint8_t bytes[LINK_FRAME_HEADER_BYTES + 2] = {[LINK_FRAME_HEADER_BYTES] = LINK_WELCOME};
+    link_frame_header(bytes, bytes + LINK_FRAME_HEADER_BYTES, 1);
+    return skein_socket_send(handle, bytes, sizeof bytes, SKEIN_NEVER);
+}
+
 static void
 greet_all(void *listener)
 {
@@ -198,7 +222,7 @@ greet_all(void *listener)
     int handle;
     while ((handle = skein_socket_accept(*(int *)listener, &(struct skein_addr){0}, SKEIN_NEVER)) >=
            0) {
-        (void)!skein_socket_send(handle, "", 1, SKEIN_NEVER);
+        (void)!welcome(handle);
         while (skein_socket_recv(handle, data, sizeof data, SKEIN_NEVER) > 0)
             continue;
         skein_close(handle);
@@ -241,7 +265,7 @@ static struct fake_peer {
     int listener;
     struct skein_scope scope;
     struct peer_table *table;
-    void (*serve)(int handle, enum ping_protocol protocol);
+    void (*serve)(int handle, bool is_keyed);
     uint32_t keyed_count, plaintext_count;
     uint64_t answered_ns;
 } fake;
@@ -249,18 +273,20 @@ static struct fake_peer {
 static void
 fake_main(void *arg)
 {
-    uint8_t frame[LINK_FRAME_HEADER_BYTES + 17];
     int handle;
     while ((handle = skein_socket_accept(fake.listener, &(struct skein_addr){0}, SKEIN_NEVER)) >=
            0) {
-        if (skein_socket_recv(handle, frame, sizeof frame, SKEIN_NEVER) == sizeof frame)
-            fake.serve(handle, frame[LINK_FRAME_HEADER_BYTES + 8]);
+        struct bytes frame = read_frame(handle);
+        struct peer_greeting greeting;
+        if (frame.count > 0 && peer_greeting_decode(frame, false, &greeting) == 0)
+            fake.serve(handle, greeting.has_tls);
+        bytes_unref(&frame);
         skein_close(handle);
     }
 }
 
 static void
-fake_open(void (*serve)(int handle, enum ping_protocol protocol), struct link_secure *secure,
+fake_open(void (*serve)(int handle, bool is_keyed), struct link_secure *secure,
           const struct skein_public_key *key)
 {
     fake = (struct fake_peer){.addr.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}, .serve = serve};
@@ -296,11 +322,10 @@ fake_close(void)
 /* It answers one ping, after blocking the shard that it shares with the observer. It does so three
  * times, because the observer may be sending a ping instead of waiting during one of them. */
 static void
-answer_after_stalls(int handle, enum ping_protocol protocol)
+answer_after_stalls(int handle, bool is_keyed)
 {
     uint8_t byte;
-    if (skein_socket_send(handle, "", 1, SKEIN_NEVER) < 0 ||
-        skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) != 1)
+    if (welcome(handle) < 0 || skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) != 1)
         return;
     for (int i = 0; i < 3; i++) {
         (void)!skein_sleep(skein_deadline_in(MS_NS));
@@ -328,10 +353,10 @@ stall_while_pinging(void *arg)
 }
 
 static void
-refuse_keys(int handle, enum ping_protocol protocol)
+refuse_keys(int handle, bool is_keyed)
 {
-    fake.keyed_count += protocol == PING_KEYED;
-    fake.plaintext_count += protocol == PING_PLAINTEXT;
+    fake.keyed_count += is_keyed;
+    fake.plaintext_count += !is_keyed;
 }
 
 /* ---- with keys: node 2 dials node 1 ---- */
@@ -354,15 +379,15 @@ list_member(struct peer_table *table, uint32_t node, const struct skein_public_k
 static void
 accept_one(void *arg)
 {
-    uint8_t frame[LINK_FRAME_HEADER_BYTES + 17];
     int handle = skein_socket_accept(keyed_listener, &(struct skein_addr){0}, SKEIN_NEVER);
-    skein_assert(skein_socket_recv(handle, frame, sizeof frame, SKEIN_NEVER) == sizeof frame);
-    ping_accept(nodes[1].table, handle, bytes_borrow(frame + LINK_FRAME_HEADER_BYTES, 17));
+    struct bytes frame = read_frame(handle);
+    ping_accept(nodes[1].table, handle, frame);
+    bytes_unref(&frame);
 }
 
 /* **Returns** a socket that node 1 has accepted, or -1. */
 static int
-dial_as(const struct keyed_node *node, enum ping_protocol protocol, struct echo_seal *out_seal)
+dial_as(const struct keyed_node *node, bool is_keyed, struct echo_seal *out_seal)
 {
     struct skein_scope scope;
     struct skein_addr addr;
@@ -370,7 +395,7 @@ dial_as(const struct keyed_node *node, enum ping_protocol protocol, struct echo_
     skein_assert(skein_socket_local_addr(keyed_listener, &addr) == 0);
     skein_assert(skein_spawn(&scope, "accept", accept_one, NULL, SKEIN_STACK_LARGE) == 0);
     int handle = skein_socket_connect(&addr, SKEIN_NEVER);
-    int rc = ping_greet(peer_table_find(node->table, 1), handle, protocol, out_seal);
+    int rc = ping_greet(peer_table_find(node->table, 1), &handle, is_keyed, out_seal);
     if (rc < 0)
         skein_close(handle);
     skein_scope_join(&scope);
@@ -404,6 +429,7 @@ expect_splice_refused(void)
     struct skein_scope scope;
     struct skein_addr addr;
     memcpy(frame + LINK_FRAME_HEADER_BYTES, "KIEGUEST\x81\2\0\1\0test", 18);
+    link_frame_header((uint8_t *)frame, frame + LINK_FRAME_HEADER_BYTES, 17);
     skein_scope_init(&scope);
     skein_assert(skein_socket_local_addr(keyed_listener, &addr) == 0);
     skein_assert(skein_spawn(&scope, "accept", accept_one, NULL, SKEIN_STACK_LARGE) == 0);
@@ -411,8 +437,9 @@ expect_splice_refused(void)
     skein_assert(skein_socket_send(handle, frame, sizeof frame - 1, SKEIN_NEVER) == 0);
     skein_assert(skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) == 1);
     struct skein_stream *stream = skein_stream_from_socket(handle);
-    skein_assert(
-        link_secure_connect(nodes[2].secure, &nodes[1].key.public_key, &stream, SKEIN_NEVER) == 0);
+    skein_assert(skein_tls_connect(link_secure_tls(nodes[2].secure), &stream,
+                                   &(struct skein_tls_peer){.key = &nodes[1].key.public_key}, NULL,
+                                   SKEIN_NEVER) == 0);
     skein_assert(skein_stream_read_all(stream, &byte, 1, SKEIN_NEVER) == 0);
     skein_assert(skein_stream_write(stream, other_protocol, 48, SKEIN_NEVER) == 0);
     skein_assert(skein_socket_recv(handle, &byte, 1, SKEIN_NEVER) <= 0); /* no greeting */
@@ -425,13 +452,13 @@ try_removed_node(void)
 {
     struct peer_table *table = nodes[1].table;
     struct echo_seal seal;
-    int handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    int handle = dial_as(&nodes[2], true, &seal);
     list_member(table, 2, &nodes[2].key.public_key);
     expect_answer(handle, &seal, 0);
     peer_table_drop_member(table, 2);
     expect_closed(handle);
-    skein_assert(dial_as(&nodes[2], PING_KEYED, &seal) < 0);
-    skein_assert(dial_as(&nodes[2], PING_PLAINTEXT, &seal) < 0);
+    skein_assert(dial_as(&nodes[2], true, &seal) < 0);
+    skein_assert(dial_as(&nodes[2], false, &seal) < 0);
     list_member(table, 2, &nodes[2].key.public_key);
 }
 
@@ -440,7 +467,7 @@ static void
 try_peer_that_refuses_keys(void)
 {
     fake_open(refuse_keys, nodes[1].secure, &nodes[2].key.public_key);
-    while (fake.keyed_count < 2)
+    while (fake.keyed_count < 4) /* each attempt tries both releases' handshakes */
         fake_pause();
     skein_assert(fake.plaintext_count == 0 && peer_table_could_miss_crash(fake.table, 2));
     fake_close();
@@ -451,26 +478,26 @@ try_strangers_and_forgeries(void *arg)
 {
     struct echo_seal seal, earlier;
     skein_assert(peer_table_could_miss_crash(nodes[1].table, 2));
-    int handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    int handle = dial_as(&nodes[2], true, &seal);
     expect_answer(handle, &seal, 0);
     skein_assert(!peer_table_could_miss_crash(nodes[1].table, 2));
-    skein_assert(dial_as(&nodes[0], PING_PLAINTEXT, &earlier) < 0);
-    skein_assert(dial_as(&nodes[0], PING_KEYED, &earlier) < 0);
+    skein_assert(dial_as(&nodes[0], false, &earlier) < 0);
+    skein_assert(dial_as(&nodes[0], true, &earlier) < 0);
     expect_splice_refused();
     expect_answer(handle, &seal, 1); /* it was not displaced */
     send_record(handle, &seal, ECHO_PING, 1);
     expect_closed(handle);
 
     earlier = seal;
-    handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    handle = dial_as(&nodes[2], true, &seal);
     send_record(handle, &earlier, ECHO_ALARM, 0);
     expect_closed(handle);
-    handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    handle = dial_as(&nodes[2], true, &seal);
     send_record(handle, &seal, ECHO_ANSWER, 0);
     expect_closed(handle);
     skein_assert(!peer_table_has_heard_crash(nodes[1].table, 0));
 
-    handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    handle = dial_as(&nodes[2], true, &seal);
     send_record(handle, &seal, ECHO_ALARM, 0);
     expect_answer(handle, &seal, 0);
     skein_assert(peer_table_has_heard_crash(nodes[1].table, 0));
@@ -481,11 +508,11 @@ try_strangers_and_forgeries(void *arg)
     try_peer_that_refuses_keys();
 
     /* A key that was replaced loses its connection. */
-    handle = dial_as(&nodes[2], PING_KEYED, &seal);
+    handle = dial_as(&nodes[2], true, &seal);
     peer_table_on_connected(nodes[1].table, 2, NULL, &nodes[0].key.public_key);
     skein_assert(peer_table_could_miss_crash(nodes[1].table, 2));
     expect_closed(handle);
-    skein_assert(dial_as(&nodes[2], PING_KEYED, &seal) < 0);
+    skein_assert(dial_as(&nodes[2], true, &seal) < 0);
 }
 
 static int

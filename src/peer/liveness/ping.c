@@ -285,7 +285,7 @@ use_connection(struct line *line)
 
 /* **Returns** 0 once the peer has accepted the connection, or an error. */
 static int
-dial(struct line *line, enum ping_protocol protocol, uint64_t *out_round_trip_ns)
+dial(struct line *line, bool is_keyed, uint64_t *out_round_trip_ns)
 {
     struct peer_entry *peer = line->peer;
     uint64_t begun_ns = skein_now_ns();
@@ -298,7 +298,7 @@ dial(struct line *line, enum ping_protocol protocol, uint64_t *out_round_trip_ns
     if (line->handle < 0)
         return line->handle;
     *out_round_trip_ns = amount_min(skein_now_ns() - begun_ns, patience_ns);
-    int rc = ping_greet(peer, line->handle, protocol, &line->seal);
+    int rc = ping_greet(peer, &line->handle, is_keyed, &line->seal);
     if (rc < 0)
         skein_close(line->handle);
     return rc;
@@ -316,7 +316,7 @@ connect_once(struct peer_entry *peer, bool *out_was_accepted)
     *out_was_accepted = false;
     if (peer_entry_is_revoked(peer))
         return -SKEIN_EIDENTITY;
-    int rc = dial(&line, has_key ? PING_KEYED : PING_PLAINTEXT, &round_trip_ns);
+    int rc = dial(&line, has_key, &round_trip_ns);
     *out_was_accepted = rc == 0;
     if (rc < 0)
         return rc;

@@ -27,11 +27,6 @@
 
 #define PEER_TABLE_BUCKETS 64u
 
-/* This byte follows LINK_GUEST_MAGIC in a ping connection's hello. A hello of the partitions' mesh
- * has its version number in that byte, so these values are high enough not to collide with a
- * version. */
-enum ping_protocol { PING_PLAINTEXT = 128, PING_KEYED = 129 };
-
 /* What one list says about a node. It is all zero if the list lacks the node. */
 struct peer_listing {
     struct replica_peer peer;
@@ -178,14 +173,15 @@ bool peer_entry_ask(struct peer_entry *peer);
 /* peer_entry_is_revoked - whether @peer has a key that the cluster no longer lists. */
 bool peer_entry_is_revoked(const struct peer_entry *peer);
 
-/* ---- ping_handshake.c; both suspend, and need a large stack with keys ---- */
-/* ping_greet - run the dialler's side of the ping handshake on @handle. @out_seal receives the
- * secret that authenticates the pings, and is empty for PING_PLAINTEXT. **Returns** 0; -SKEIN_EEOF
- * if the peer refuses; an error of the socket or of TLS. */
-int ping_greet(const struct peer_entry *peer, int handle, enum ping_protocol protocol,
+/* ---- conn/ping_handshake.c; both suspend, and need a large stack with keys ---- */
+/* ping_greet - run the dialler's side of the handshake on the socket *@handle, which it may
+ * replace.
+ * @out_seal receives the secret that authenticates the pings, and is empty unless @is_keyed.
+ * **Returns** 0; -SKEIN_EEOF if the peer refuses; an error of the socket or of TLS. */
+int ping_greet(const struct peer_entry *peer, int *handle, bool is_keyed,
                struct echo_seal *out_seal) SKEIN_MUST_CHECK;
-/* ping_accept - take over @handle, whose @hello names a ping_protocol. @table may be NULL. */
-void ping_accept(struct peer_table *table, int handle, struct bytes hello);
+/* ping_accept - take over @handle, whose first @frame asks for pings. @table may be NULL. */
+void ping_accept(struct peer_table *table, int handle, struct bytes frame);
 
 /* ---- ping.c ---- */
 /* ping_main - the fiber of one peer (arg). It ends when the peer cannot be connected to. */

@@ -88,6 +88,20 @@ link_secure_keys(struct link_secure *secure)
     return &secure->keys;
 }
 
+const struct skein_key *
+link_secure_key(const struct link_secure *secure, bool previous)
+{
+    if (!previous)
+        return &secure->key;
+    return replica_key_is_set(&secure->keys.previous) ? &secure->previous : NULL;
+}
+
+struct skein_tls *
+link_secure_tls(const struct link_secure *secure)
+{
+    return secure ? secure->tls : NULL;
+}
+
 /* ---- QUIC ---- */
 
 struct skein_quic *
@@ -299,21 +313,6 @@ link_secure_prioritize(struct skein_stream *stream, enum link_channel channel)
 
 /* ---- TLS, on the same TCP port as plaintext ---- */
 
-int
-link_secure_connect(struct link_secure *secure, const struct skein_public_key *key,
-                    struct skein_stream **stream, uint64_t deadline_ns)
-{
-    const struct skein_tls_peer peer = {.key = key};
-    return skein_tls_connect(secure->tls, stream, &peer, NULL, deadline_ns);
-}
-
-int
-link_secure_accept_tls(struct link_secure *secure, struct skein_stream **stream,
-                       uint64_t deadline_ns)
-{
-    return skein_tls_accept(secure->tls, stream, NULL, deadline_ns);
-}
-
 /* A stream whose first bytes have been read already, and are delivered again. */
 struct peeked {
     struct skein_stream base;
@@ -382,5 +381,5 @@ link_secure_accept(struct link_secure *secure, struct skein_stream **stream, uin
      * is below 256, so its second byte is 0. */
     if (rc < 0 || peeked->head[0] != 22 || peeked->head[1] != 3)
         return rc;
-    return link_secure_accept_tls(secure, stream, deadline_ns);
+    return skein_tls_accept(secure->tls, stream, NULL, deadline_ns);
 }

@@ -15,9 +15,10 @@
 #define LINK_PROTOCOL "skein-raft/1"
 /* The number of streams that a peer may open. Only a node with relays allows more, for its
  * partitions, so a higher limit tells peers that a node has relays. */
-#define LINK_STREAM_COUNT (4u * LINK_CHANNEL_END)
+#define LINK_STREAM_COUNT (4u * LINK_MEMBER_END)
 
 struct link_secure;
+struct skein_tls;
 
 struct link_secure_handler {
     void *owner;
@@ -31,6 +32,10 @@ struct link_secure_handler {
  * @options. It cannot fail. */
 struct link_secure *link_secure_open(const struct link_tcp_options *options);
 const struct replica_keys *link_secure_keys(struct link_secure *secure);
+/* link_secure_key - the node's key, or its @previous one, which may be NULL. Runs on any shard. */
+const struct skein_key *link_secure_key(const struct link_secure *secure, bool previous);
+/* link_secure_tls - the TLS of the link's shard, once it has started. NULL if @secure is. */
+struct skein_tls *link_secure_tls(const struct link_secure *secure);
 /* link_secure_start - accept QUIC at @local. If its port is 0, @last_port is tried first.
  * **Returns** 0, or as skein_quic_open_why. */
 int link_secure_start(struct link_secure *secure, const struct skein_addr *local,
@@ -50,12 +55,6 @@ int link_secure_dial(struct link_secure *secure, const struct skein_public_key *
 /* link_secure_prioritize - set the priority of @stream according to @channel, if it is QUIC. */
 void link_secure_prioritize(struct skein_stream *stream, enum link_channel channel);
 
-/* link_secure_connect - as skein_tls_connect, to @key. */
-int link_secure_connect(struct link_secure *secure, const struct skein_public_key *key,
-                        struct skein_stream **stream, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-/* link_secure_accept_tls - as skein_tls_accept. The caller must authorize the peer's key. */
-int link_secure_accept_tls(struct link_secure *secure, struct skein_stream **stream,
-                           uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* link_secure_accept - replace *@stream by a TLS stream if the peer begins a handshake, and
  * otherwise by one that yields the peer's bytes. The caller closes *@stream, also after an error.
  * **Returns** 0; LINK_SECURE_TUNNEL if the peer is a relay's client; an error. */

@@ -73,24 +73,6 @@ struct link_tcp_options {
 int link_tcp_open(struct replica_link **out_link,
                   const struct link_tcp_options *options) SKEIN_MUST_CHECK;
 
-/* A first frame that begins with this magic is not a hello. Its connection belongs to another
- * protocol that shares the port, such as the link's *guest*. */
-#define LINK_GUEST_MAGIC UINT64_C(0x545345554745494b)
-
-struct skein_stream;
-
-struct link_guest {
-    /* Takes ownership of @handle, whose first frame was @frame. Nothing after that frame has been
-     * read, provided that the dialler waits for an answer. */
-    void (*on_connection)(struct link_guest *guest, int handle, struct bytes frame);
-    /* Like on_connection, for a QUIC stream. Only a link with relays calls this. */
-    void (*on_stream)(struct link_guest *guest, struct skein_stream *stream, struct bytes frame);
-};
-
-/* link_tcp_share_port - pass connections that begin with LINK_GUEST_MAGIC to @guest; NULL refuses
- * them. Does nothing if @link is of another kind. */
-void link_tcp_share_port(struct replica_link *link, struct link_guest *guest);
-
 /* link_tcp_listen_addr - where @link listens; all zero if it is of another kind. */
 struct skein_addr link_tcp_listen_addr(struct replica_link *link);
 

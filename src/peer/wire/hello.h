@@ -23,7 +23,7 @@ void link_hello_encode(struct wire_writer *out, const struct link_hello *hello);
 int link_hello_decode(struct bytes payload, struct link_hello *out_hello) SKEIN_MUST_CHECK;
 
 /*
- * The channels between two nodes. Plaintext has a single connection for all traffic. With keys,
+ * The channels between two nodes. Members use a single one in plaintext. With keys,
  * each kind of traffic has a stream of its own, so that no kind waits behind another.
  */
 enum link_channel {
@@ -32,10 +32,21 @@ enum link_channel {
     LINK_APPENDS,
     LINK_SNAPSHOTS,
     LINK_FORWARDS,
+    /* The channels above connect two members. Those below are opened with a preface. */
+    LINK_SHARD,
+    LINK_PINGS,
+    LINK_HISTORY, /* the acceptor sends its key history (peer/rotation.h), and hangs up */
     LINK_CHANNEL_END
 };
 
-/* The first frame on an authenticated stream.
+#define LINK_MEMBER_END LINK_SHARD
+
+/* A preface: u64 magic | u8 version | u8 channel | u16 shard | the keyed hello, unless TLS follows
+ */
+#define LINK_PREFACE_MAGIC UINT64_C(0x545345554745494b)
+#define LINK_PREFACE_VERSION 2
+
+/* The hello on an authenticated stream, and after a preface.
  * u8 channel | u8 bytes | the hello above | a credential, possibly empty, up to the end */
 #define LINK_KEYED_HELLO_BYTES_MAX 4096u
 /* link_keyed_hello_encode - encode everything except the credential, which the caller appends. */

@@ -3,6 +3,7 @@
 #include "replica/driver/driver.h"
 #include "disk/crash_log.h"
 #include "replica/driver/host.h"
+#include "peer/node.h"
 #include "peer/liveness/peer_table.h"
 #include "replica/membership/indexes.h"
 #include "replica/peer/foreign_cluster.h"
@@ -451,6 +452,8 @@ explain_listen(const struct replica_options *options, int rc, char out_why[512])
 static int
 start_link(struct host *host, char out_why[512])
 {
+    if (host->link->node) /* a partition's link has none */
+        host->link->node->cluster_id = host->identity.map.cluster;
     int rc = host->link_started ? 0 : host->link->ops->start(host->link, &host->handler);
     host->link_started = rc == 0;
     if (rc < 0)

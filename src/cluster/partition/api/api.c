@@ -265,7 +265,6 @@ start(struct skein_partitions *node, char out_why[512])
         .prune = partition_api_prune, .admit = admit, .on_note = partition_api_take_note};
     const struct skein_partitions_options *given = &node->options;
     struct partition_options options = {.key = given->replica.key,
-                                        .previous_key = given->replica.previous_key,
                                         .detector = &node->detector,
                                         .creates_map = true,
                                         .scheme = given->scheme,

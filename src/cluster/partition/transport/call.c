@@ -261,9 +261,9 @@ pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes 
         (attempt->call->op != PARTITION_SUBMIT && at == 0))
         return false;
     if (mesh_peer(shard, attempt->node)->takes_texts)
-        return texts_pack(&shard->mesh.texts, ops, command, at, attempt->texts_form, out);
+        return texts_pack(&shard->texts, ops, command, at, attempt->texts_form, out);
     if (texts_measure(ops, bytes_borrow(command.data + at, command.count - at)) > 0) {
-        struct mesh_head to = {MESH_OFFER_TEXTS, shard->node, attempt->lane};
+        struct peer_head to = {MESH_OFFER_TEXTS, shard->node, attempt->lane};
         uint8_t index[2];
         wire_store(index, shard->index, sizeof index);
         (void)mesh_send(shard, attempt->node, &to, bytes_borrow(index, sizeof index),
@@ -304,7 +304,7 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
         memcpy(head + head_bytes, attempt->trace, sizeof *attempt->trace);
         head_bytes += sizeof *attempt->trace;
     }
-    struct mesh_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
+    struct peer_head to = {MESH_CALL, shard->node, attempt->lane, outer->partition};
     struct bytes command = attempt->is_question ? (struct bytes){0} : call->command;
     attempt->trusted_until_ns =
         now_ns + peer_path_grace_ns(shard->part_replica_options.tick_ns, command.count,
@@ -429,7 +429,7 @@ note_stages(const struct attempt *attempt, const uint8_t *reported)
 /* **Returns** the call that the reply @body belongs to, or NULL if that call has ended or does not
  * accept this reply with @status. */
 static struct attempt *
-find_attempt(struct partition_shard *shard, const struct mesh_head *head, struct bytes body,
+find_attempt(struct partition_shard *shard, const struct peer_head *head, struct bytes body,
              int status)
 {
     uint64_t id = wire_load(body.data, 8);
@@ -474,7 +474,7 @@ change_form(struct partition_shard *shard, struct attempt *attempt, struct parti
 }
 
 void
-call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+call_on_reply(struct partition_shard *shard, const struct peer_head *head, struct bytes body)
 {
     if (body.count < REPLY_HEAD_BYTES)
         return;
@@ -525,7 +525,7 @@ call_on_reply(struct partition_shard *shard, const struct mesh_head *head, struc
 }
 
 void
-call_on_working(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+call_on_working(struct partition_shard *shard, const struct peer_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 8 ? NULL : find_attempt(shard, head, body, 0);
     mesh_on_answer(shard, head->from, false);
@@ -537,7 +537,7 @@ call_on_working(struct partition_shard *shard, const struct mesh_head *head, str
 }
 
 void
-call_on_piece(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+call_on_piece(struct partition_shard *shard, const struct peer_head *head, struct bytes body)
 {
     struct attempt *attempt = body.count < 32 ? NULL : find_attempt(shard, head, body, 0);
     if (!attempt)

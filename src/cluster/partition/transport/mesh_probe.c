@@ -24,7 +24,7 @@ static void
 send_probe(void *owner, uint32_t node)
 {
     struct partition_shard *shard = owner;
-    struct mesh_head head = {MESH_CALL, shard->node, shard->index, NO_PARTITION};
+    struct peer_head head = {MESH_CALL, shard->node, shard->index, NO_PARTITION};
     uint8_t call[CALL_HEAD_BYTES] = {[10] = PARTITION_GENERATION, [11] = REPLICA_READ};
     wire_store(call + 8, shard->index, 2);
     (void)mesh_send(shard, node, &head, bytes_borrow(call, sizeof call), (struct bytes){0}, true);
@@ -101,18 +101,6 @@ mesh_await_answer(struct partition_shard *shard, uint32_t node, uint64_t deadlin
     }
     skein_hurry(false);
     return rc == -SKEIN_ECANCELED ? rc : 0;
-}
-
-void
-mesh_on_heard(struct partition_shard *shard, uint32_t node)
-{
-    if (node == shard->node)
-        return;
-    struct mesh_peer *peer = mesh_peer(shard, node);
-    if (peer->path.asked_ns >= peer->path.heard_ns)
-        skein_wake_all(&shard->mesh.answered);
-    peer_path_on_heard(&peer->path, link_peer_table(shard->host->options.link), node,
-                       skein_coarse_now_ns());
 }
 
 void

@@ -31,7 +31,7 @@ struct served {
 
 /* Each piece is u64 call | u64 tag of this reply | u64 offset | u64 length of the reply | bytes. */
 static void
-send_pieces(const struct served *served, struct mesh_head to, struct bytes body)
+send_pieces(const struct served *served, struct peer_head to, struct bytes body)
 {
     uint8_t head[32];
     uint64_t until_ns = timeouts_deadline(partition_timeouts(served->shard), TIMEOUT_OPERATION);
@@ -56,12 +56,12 @@ static void
 reply(const struct served *served, int status, struct bytes body)
 {
     struct replica *replica = served->replica;
-    struct mesh_head to = {MESH_REPLY, served->shard->node, served->from_shard,
+    struct peer_head to = {MESH_REPLY, served->shard->node, served->from_shard,
                            served->call.partition};
     uint8_t head[REPLY_HEAD_BYTES + 8];
     size_t head_bytes = REPLY_HEAD_BYTES;
     bool is_write = served->call.call.kind == REPLICA_WRITE;
-    if (body.count > MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - sizeof head) {
+    if (body.count > MESH_MESSAGE_BYTES_MAX - PEER_HEAD_BYTES - sizeof head) {
         send_pieces(served, to, body);
         /* A caller that has received all pieces ignores this status. */
         status = is_write ? -SKEIN_EUNKNOWN : -SKEIN_ETOOBIG;
@@ -97,7 +97,7 @@ static void
 report_working(void *arg)
 {
     const struct served *served = arg;
-    struct mesh_head to = {MESH_WORKING, served->shard->node, served->from_shard,
+    struct peer_head to = {MESH_WORKING, served->shard->node, served->from_shard,
                            served->call.partition};
     uint8_t id[8];
     wire_store(id, served->id, sizeof id);
@@ -297,18 +297,17 @@ static int
 unpack(struct served *served)
 {
     struct bytes packed = served->call.call.command;
-    if (!texts_unpack(&served->shard->mesh.texts, packed, &served->call.call.command))
+    if (!texts_unpack(&served->shard->texts, packed, &served->call.call.command))
         return CALL_NO_TEXT;
     bytes_unref(&packed);
     return 0;
 }
 
 void
-serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struct bytes body)
+serve_on_call(struct partition_shard *shard, const struct peer_head *head, struct bytes body)
 {
     struct served *served = mem_alloc(sizeof *served);
-    *served =
-        (struct served){.shard = shard, .from = head->from, .call.partition = head->partition};
+    *served = (struct served){.shard = shard, .from = head->from, .call.partition = head->subject};
     if (!decode(body, served)) {
         mem_free(served);
         return;
@@ -329,7 +328,7 @@ serve_on_call(struct partition_shard *shard, const struct mesh_head *head, struc
     if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
         (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_ASKS_FOR_HINT))
         rc = -SKEIN_ESTALE;
-    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->partition < PARTITION_ASK &&
+    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->subject < PARTITION_ASK &&
         !served->is_traced && !call_is_long(shard, call))
         rc = replica_start(call, served->deadline_ns, on_done, served);
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",

@@ -257,7 +257,7 @@ PARTITION_SCENARIO(take_the_shortest_way, {2, 1, .manual = true}, SKEIN_PARTITIO
 /* The first reply is one byte too long for a message, and so comes in pieces. */
 PARTITION_SCENARIO(carry_long_replies, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
-    const uint32_t fitting = MESH_MESSAGE_BYTES_MAX - MESH_HEAD_BYTES - REPLY_HEAD_BYTES - 8;
+    const uint32_t fitting = MESH_MESSAGE_BYTES_MAX - PEER_HEAD_BYTES - REPLY_HEAD_BYTES - 8;
     uint32_t holder = move_away(ROOT_COUNT + 1);
     uint64_t sent = sent_by(holder);
     call_padded((struct skein_partition_request){.write = true}, fitting + 1);
@@ -341,7 +341,7 @@ begin_call(struct caller *caller, struct partition_call call, uint64_t patience_
     *caller = (struct caller){call, patience_ms};
     /* A write would wait for the answer to a probe. */
     if (call.node)
-        mesh_on_heard(partition_api_shard(t.node), call.node);
+        peer_mesh_on_heard(&partition_api_shard(t.node)->mesh, call.node);
     skein_scope_init(&caller->scope);
     EXPECT(skein_spawn(&caller->scope, "caller", caller_main, caller, SKEIN_STACK_LARGE) == 0);
     sleep_ms(1);
@@ -409,7 +409,7 @@ PARTITION_SCENARIO(time_long_reads, {2, .manual = true}, SKEIN_PARTITION_RANGES)
 static void
 give_piece(const struct caller *caller, uint64_t tag, uint64_t at, uint64_t total, const char *text)
 {
-    const struct mesh_head head = {MESH_PIECE, caller->call.node};
+    const struct peer_head head = {MESH_PIECE, caller->call.node};
     uint8_t body[64];
     wire_store(body, caller->id, 8);
     wire_store(body + 8, tag, 8);
@@ -423,7 +423,7 @@ give_piece(const struct caller *caller, uint64_t tag, uint64_t at, uint64_t tota
 static void
 give_status(const struct caller *caller, uint32_t from, int status, size_t count)
 {
-    const struct mesh_head head = {MESH_REPLY, from};
+    const struct peer_head head = {MESH_REPLY, from};
     uint8_t body[REPLY_HEAD_BYTES] = {0};
     wire_store(body, caller->id, 8);
     wire_store(body + 8, (uint64_t)-status, 2);
@@ -652,6 +652,10 @@ PARTITION_SCENARIO(dial_the_seeds, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     (void)run_on(4, dial_from_second_shard);
 }
 
+/* The hello of release 0.10.0 (peer/previous/handshake.c). */
+enum { MESH_VERSION = 1, MESH_ADMITTED = 1, MESH_UNLISTED };
+enum mesh_greeting { MESH_PLAINTEXT, MESH_KEYED, MESH_KEY_HISTORY };
+
 struct hello {
     uint8_t version;
     uint16_t from, to;
@@ -682,7 +686,7 @@ greet(struct hello hello, const void *answer, size_t count)
     int handle = skein_dial_any(&addr, 1, NULL, NULL, soon());
     EXPECT(handle >= 0);
     struct skein_stream *stream = skein_stream_from_socket(handle);
-    wire_put_u64(&out, LINK_GUEST_MAGIC);
+    wire_put_u64(&out, LINK_PREFACE_MAGIC);
     wire_put_u8(&out, hello.version);
     wire_put_u16(&out, hello.from);
     wire_put_u16(&out, hello.to);
@@ -712,9 +716,9 @@ PARTITION_SCENARIO(admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION
     own_hooks(4)->admit = NULL;
     const struct partition_map *map = partition_api_shard(t.node)->map;
     const uint64_t id = map->id;
-    uint8_t unlisted[6] = {1, MESH_UNLISTED}, byte;
+    uint8_t unlisted[6] = {2, MESH_UNLISTED}, byte;
     wire_store(unlisted + 2, map->epoch, 4);
-    const struct hello strangers[] = {{MESH_VERSION + 1, 2, 4, MESH_PLAINTEXT, id, "simulated"},
+    const struct hello strangers[] = {{MESH_VERSION + 2, 2, 4, MESH_PLAINTEXT, id, "simulated"},
                                       {MESH_VERSION, 0, 4, MESH_PLAINTEXT, id, "simulated"},
                                       {MESH_VERSION, 2, 5, MESH_PLAINTEXT, id, "simulated"},
                                       {MESH_VERSION, 2, 4, MESH_PLAINTEXT, id, "simulate"},
@@ -723,14 +727,14 @@ PARTITION_SCENARIO(admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION
     for (size_t i = 0; i < BASE_COUNT_OF(strangers); i++)
         expect_closed(greet(strangers[i], "", 0), 200);
 
-    /* These are greeted: a twin, a node with a key, another cluster, and a node that is unknown. */
+    /* A twin, a node with a key, another cluster, and a node that is unknown. */
     forget_log();
     struct hello hello = {MESH_VERSION, 4, 4, MESH_PLAINTEXT, id, "simulated"};
-    expect_closed(greet(hello, "\1", 1), 200);
+    expect_closed(greet(hello, "\2", 1), 200);
     hello = (struct hello){MESH_VERSION, 2, 4, MESH_KEYED, id, "simulated"};
-    expect_closed(greet(hello, "\1", 1), 200);
+    expect_closed(greet(hello, "\2", 1), 200);
     hello = (struct hello){MESH_VERSION, 2, 4, MESH_PLAINTEXT, id ^ 1, "simulated"};
-    expect_closed(greet(hello, "\1", 1), 200);
+    expect_closed(greet(hello, "", 0), 200);
     EXPECT(logged_count("node=4 from=2 why=\"it belongs to another cluster\"") == 1);
     hello = (struct hello){MESH_VERSION, 9, 4, MESH_PLAINTEXT, id, "simulated"};
     struct skein_stream *stream = greet(hello, unlisted, sizeof unlisted);
@@ -753,7 +757,7 @@ PARTITION_SCENARIO(admit_only_listed_nodes, {1, .manual = true}, SKEIN_PARTITION
 
     /* A listed node may send types that are unknown, but only under its own number. */
     hello.from = 2;
-    stream = greet(hello, (uint8_t[]){1, MESH_ADMITTED}, 2);
+    stream = greet(hello, (uint8_t[]){2, MESH_ADMITTED}, 2);
     for (uint16_t sender = 2; sender <= 3; sender++) {
         struct wire_writer out = {0};
         wire_put_u8(&out, MESH_TYPE_END);
@@ -774,7 +778,7 @@ PARTITION_SCENARIO(end_inbound_connections, {1, .manual = true}, SKEIN_PARTITION
 
     /* The first shard tells the history of the node's key, which is empty here, and hangs up. */
     struct hello hello = {MESH_VERSION, 2, 4, MESH_KEY_HISTORY, 0, "simulated", true};
-    struct skein_stream *stream = greet(hello, "\1", 1);
+    struct skein_stream *stream = greet(hello, "\2", 1);
     EXPECT(skein_stream_read_all(stream, &history, offsetof(struct key_history, list), soon()) ==
            0);
     EXPECT(history.count == 0);
@@ -787,7 +791,7 @@ PARTITION_SCENARIO(end_inbound_connections, {1, .manual = true}, SKEIN_PARTITION
     call.call.level = REPLICA_STALE; /* so that it gets no answer */
     begin_call(&caller, call, 5000);
     hello = (struct hello){MESH_VERSION, 4, 1, MESH_PLAINTEXT, id, "simulated", true};
-    stream = greet(hello, (uint8_t[]){1, MESH_ADMITTED}, 2);
+    stream = greet(hello, (uint8_t[]){2, MESH_ADMITTED}, 2);
     link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, 100);
     EXPECT(skein_stream_write(stream, frame, sizeof frame - 1, soon()) == 0);
     skein_stream_close(stream);
@@ -809,7 +813,7 @@ PARTITION_SCENARIO(end_outbound_connections, {1, .manual = true}, SKEIN_PARTITIO
     list_again(shard);
     partition_note(shard, holder, bytes_borrow("note", 4), (struct bytes){0});
     sleep_ms(5);
-    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->stream);
+    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->conn.stream);
     partition_map_node(shard->map, holder)->flags = 0;
     list_again(shard);
     increment_all();

@@ -303,7 +303,7 @@ forge_reports(void *arg)
     for (uint64_t age = 0; age < 10; age++) {
         wire_store(body, shard->calls.last_id - age, 8);
         struct bytes reply = bytes_copy(body, sizeof body);
-        call_on_reply(shard, &(struct mesh_head){MESH_REPLY, 4}, reply);
+        call_on_reply(shard, &(struct peer_head){MESH_REPLY, 4}, reply);
         bytes_unref(&reply);
     }
 }

@@ -18,10 +18,10 @@
 static int
 send_zeros(uint32_t number, enum mesh_type type, size_t count, bool ahead)
 {
-    const struct mesh_head head = {type, 1, .lane = 1};
+    const struct peer_head head = {type, 1, .lane = 1};
     uint8_t *body = calloc(count, 1);
     int rc = mesh_send(partition_api_shard(t.node), number, &head,
-                       bytes_borrow(body, count - MESH_HEAD_BYTES), (struct bytes){0}, ahead);
+                       bytes_borrow(body, count - PEER_HEAD_BYTES), (struct bytes){0}, ahead);
     free(body);
     return rc;
 }
@@ -35,7 +35,7 @@ PARTITION_SCENARIO(fill_a_queue, {1, .manual = true}, SKEIN_PARTITION_RANGES)
     EXPECT(queues[0].running && !queues[1].running);
     sleep_ms(100);
     EXPECT(send_zeros(STRANGER, MESH_NOTE, 100, true) == 0 && queues[1].running);
-    size_t left = 64 * MIB - queues->frames.count;
+    size_t left = 64 * MIB - queues->messages.waiting.bytes;
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left + 1, false) == -SKEIN_EAGAIN);
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left, false) == 0);
 }
@@ -199,7 +199,7 @@ PARTITION_SCENARIO(end_at_the_fibers_deadline, {1, .manual = true}, SKEIN_PARTIT
         struct partition_call call = call_for(holder, is_write ? REPLICA_WRITE : REPLICA_READ);
         struct skein_deadline deadline;
         uint64_t begun_ns = skein_now_ns();
-        mesh_on_heard(partition_api_shard(t.node), holder);
+        peer_mesh_on_heard(&partition_api_shard(t.node)->mesh, holder);
         skein_deadline_push(&deadline, in_ms(700));
         int rc = call_one(partition_api_shard(t.node), &call, SKEIN_NEVER);
         skein_deadline_pop(&deadline);
@@ -227,7 +227,7 @@ PARTITION_SCENARIO(refuse_unstamped_writes, {1, .manual = true}, SKEIN_PARTITION
     uint32_t holder = move_away(ROOT_COUNT + 1);
     struct partition_shard *shard = partition_api_shard(t.node);
     struct partition_call call = call_for(holder, REPLICA_WRITE);
-    const struct mesh_head to = {MESH_CALL, shard->node, owner_of(1)->lane, call.partition};
+    const struct peer_head to = {MESH_CALL, shard->node, owner_of(1)->lane, call.partition};
     uint8_t head[CALL_HEAD_BYTES] = {[7] = 1, [10] = PARTITION_SUBMIT, [11] = REPLICA_WRITE};
     wire_store(head + 13, call.call.generation, 4);
     wire_store(head + 41, SECOND_NS, 8);

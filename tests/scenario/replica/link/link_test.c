@@ -711,20 +711,10 @@ locate(void *arg, const struct skein_public_key *key, struct skein_addr *addr)
     *addr = *(const struct skein_addr *)arg;
 }
 
-static void
-on_guest(struct link_guest *guest, int handle, struct bytes frame)
-{
-    EXPECT_IS(frame.count, 8);
-    put_frame(handle, "guest", 5);
-    skein_close(handle);
-}
-
 HOST_SCENARIO(comings_and_goings)
 {
     struct link_tcp_options options = options_of(1, PLAIN);
     struct skein_addr found = peer_of(5, 0).addr;
-    struct link_guest guest = {on_guest};
-    const uint64_t magic = LINK_GUEST_MAGIC;
     struct link_hello hello;
     uint8_t payload[256];
     size_t used_bytes = 0;
@@ -763,13 +753,13 @@ HOST_SCENARIO(comings_and_goings)
     }
     skein_close(listener);
 
-    for (int has_guest = 0; has_guest < 2; has_guest++) {
-        int handle = dial();
-        link_tcp_share_port(ends[1].link, has_guest ? &guest : NULL);
-        put_frame(handle, &magic, sizeof magic);
-        EXPECT_IS(get_frame(handle, payload, SOON), has_guest ? 5 : CLOSED);
-        skein_close(handle);
-    }
+    /* A node without a mesh hangs up on a shard, and logs nothing. */
+    int shard = dial();
+    forget_log();
+    put_frame(shard, (const uint8_t[]){'K', 'I', 'E', 'G', 'U', 'E', 'S', 'T', 2, LINK_SHARD, 0, 0},
+              12);
+    EXPECT(get_frame(shard, payload, SOON) == CLOSED && logged_count("refused") == 0);
+    skein_close(shard);
     stop(1);
 }
 

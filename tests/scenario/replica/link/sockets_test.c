@@ -74,7 +74,7 @@ stop(uint32_t node)
 }
 
 static int64_t
-option_of(const struct link_tcp_conn *conn, enum skein_socket_option_name name)
+option_of(const struct peer_conn *conn, enum skein_socket_option_name name)
 {
     int64_t value;
     EXPECT_IS(skein_net_get(skein_stream_socket(conn->stream), name, &value), 0);
@@ -94,8 +94,8 @@ HOST_SCENARIO(connections)
         AWAIT(out->dialled && out->accepted, SECOND_NS);
         sleep_ns(SOON);
         for (int i = 0; i < 2; i++) {
-            const struct link_tcp_conn *conn = i ? out->dialled : out->accepted;
-            EXPECT(conn->parser.trusted == has_keys && conn->channel == out->channel);
+            const struct peer_conn *conn = i ? out->dialled : out->accepted;
+            EXPECT(replica_key_is_set(&conn->key) == has_keys && conn->channel == out->channel);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_KEEPALIVE), 1);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS_NS);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
@@ -163,7 +163,7 @@ HOST_SCENARIO(moved_peers)
     moved.addr.port++;
     EXPECT_IS(CALL(1, set_peer, &moved), 0);
     start(2, true);
-    for (enum link_channel channel = LINK_CONTROL; channel < LINK_CHANNEL_END; channel++)
+    for (enum link_channel channel = LINK_CONTROL; channel < LINK_MEMBER_END; channel++)
         AWAIT(link_tcp_find(links[1], 2, channel)->dialled, 5 * SECOND_NS);
     stop(1);
     stop(2);

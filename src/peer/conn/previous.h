@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef PEER_CONN_PREVIOUS_H
+#define PEER_CONN_PREVIOUS_H
+
+#include "peer/conn/handshake.h"
+
+/*
+ * The handshakes of release 0.10.0 for shards and for pings (peer/previous/handshake.c). They take
+ * and give the values of the one handshake. Between members, that release speaks its version 5.
+ */
+
+struct mesh;
+
+/* previous_greeting_decode - as peer_greeting_decode, for the rest of a frame whose magic is
+ * followed by the byte @protocol. */
+int previous_greeting_decode(uint8_t protocol, struct wire_reader *in, bool is_keyed,
+                             struct peer_greeting *out_greeting) SKEIN_MUST_CHECK;
+int previous_send_answer(struct peer_conn *conn, const struct peer_greeting *greeting,
+                         const struct peer_answer *answer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
+/* previous_greet - as peer_conn_greet, on a new stream, after that has returned PEER_UNANSWERED. */
+int previous_greet(struct peer_conn *conn, struct peer_dial *dial) SKEIN_MUST_CHECK;
+/* previous_choose_tls - the TLS with which @mesh greets after @failure_count failures in a row. */
+struct skein_tls *previous_choose_tls(struct mesh *mesh, uint32_t failure_count);
+
+#endif
