@@ -56,6 +56,8 @@ _Static_assert(PEER_FAR_ROUND_TRIP_NS <= PEER_UNIT_NS,
 /* The same in a quiet cluster, which is one whose heartbeats are at least PEER_KEEP_ALIVE_NS apart.
  * Half of a router's memory leaves time to repeat a lost packet. */
 #define PEER_QUIET_KEEP_ALIVE_NS (PEER_NAT_MEMORY_NS / 2)
+/* How often a dormant partition is ticked, and so repeats its status. */
+#define PEER_DORMANT_NS (10 * PEER_KEEP_ALIVE_NS)
 /* A QUIC connection ends once this many keepalives in a row are missing. */
 #define PEER_IDLE_KEEP_ALIVES 3u
 /* In a quiet cluster, a sample of the round trip lasts this many keepalives longer. */
@@ -70,8 +72,8 @@ _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
 /* The limit for a handshake. It does not follow the round trip, because it also bounds what a
  * stranger can hold, and because nothing has been measured before the first connection. */
 #define PEER_HANDSHAKE_NS (5 * PEER_UNIT_NS)
-/* The part of that limit which looking up a peer's name may use. */
-#define PEER_LOOKUP_NS (PEER_HANDSHAKE_NS / 2)
+/* Looking up a peer's name may use the limit of its attempt divided by this number. */
+#define PEER_LOOKUP_DIVISOR 2u
 /* How long a dial waits for a relay if it also has remembered addresses to try. */
 #define PEER_RELAY_WAIT_NS (PEER_UNIT_NS / 4)
 /* The limit for each step of the search for a twin, which is another process with this node's key:
@@ -109,7 +111,8 @@ _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
 /* Failures to connect get a warning once they have outlasted a peer's restart. */
 #define PEER_RESTART_NS (3 * PEER_DEAD_NS)
 
-_Static_assert(PEER_LOOKUP_NS + PEER_HANDSHAKE_ROUND_TRIPS * PEER_FAR_ROUND_TRIP_NS <=
+_Static_assert(PEER_HANDSHAKE_NS / PEER_LOOKUP_DIVISOR +
+                       PEER_HANDSHAKE_ROUND_TRIPS * PEER_FAR_ROUND_TRIP_NS <=
                    PEER_HANDSHAKE_NS,
                "the farthest peer can be connected to after the slowest lookup");
 _Static_assert(2 * PEER_FAR_ROUND_TRIP_NS < PEER_TWIN_NS, "the farthest twin is found");
@@ -182,9 +185,8 @@ _Static_assert(2 * PEER_IDLE_PING_NS < PEER_MEMORY_NS &&
 /* After an outage a peer is on probation for this long, and is pinged at this interval. */
 #define PEER_PROBATION_TIMEOUTS (2 * PEER_UNRELIABLE_TIMEOUTS)
 #define PEER_PROBATION_PERIODS PEER_SILENCE_PERIODS
-/* A dormant partition repeats its complaint about an unreliable leader only this often. */
-#define PEER_DORMANT_NS (10 * PEER_UNIT_NS)
-/* How long this node's decision not to lead counts as recent. */
+/* How long this node's decision not to lead counts as recent. A dormant partition must have had
+ * time to repeat its complaint about an unreliable leader. */
 #define PEER_DECLINED_NS (PEER_DORMANT_NS + PEER_UNIT_NS)
 
 _Static_assert(2 * PEER_OUTAGE_TIMEOUTS_MAX < PEER_BUCKET_LIMIT_TIMEOUTS,

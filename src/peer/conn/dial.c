@@ -96,7 +96,7 @@ peer_conn_open(struct peer_conn *conn, struct peer_dial *dial)
     struct skein_dns_addresses addresses;
     skein_assert(!conn->stream);
     /* A lookup gets half of the time, so that the last known address can still be tried. */
-    uint64_t lookup_ns = amount_less(dial->deadline_ns, skein_now_ns()) / 2;
+    uint64_t lookup_ns = amount_less(dial->deadline_ns, skein_now_ns()) / PEER_LOOKUP_DIVISOR;
     int rc = link_resolve(dial->dns, peer, &addresses, skein_deadline_in(lookup_ns));
     if (addresses.count == 0 && !dial->may_relay)
         return -EHOSTUNREACH;

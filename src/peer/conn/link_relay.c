@@ -29,7 +29,7 @@ resolve(const void *place, struct skein_addr out_addrs[SKEIN_QUIC_ADDR_COUNT_MAX
 {
     struct skein_dns *dns = NULL;
     struct skein_dns_addresses found;
-    int rc = link_resolve(&dns, place, &found, skein_deadline_in(LINK_TCP_HELLO_NS));
+    int rc = link_resolve(&dns, place, &found, skein_deadline_in(PEER_HANDSHAKE_NS));
     skein_dns_close(dns);
     if (rc < 0)
         return rc;

@@ -9,6 +9,7 @@
 #include "net/addr.h"
 #include "net/listen.h"
 #include "peer/conn/bulk.h"
+#include "peer/durations.h"
 #include "peer/table/entry.h"
 #include "peer/node.h"
 #include "peer/timeouts.h"
@@ -74,7 +75,7 @@ listen_once(struct link_tcp *tcp)
     struct skein_dns_addresses own;
     if (tcp->listens)
         return tcp->listen_failure;
-    int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(LINK_TCP_HELLO_NS));
+    int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(PEER_HANDSHAKE_NS));
     if (rc == 0 && !tcp->lacks_tcp_port)
         rc = net_listen(&own.list[0], 64);
     if (rc < 0)
@@ -507,9 +508,9 @@ open_peer_table(struct link_tcp *tcp, const struct link_tcp_options *options)
 static uint64_t
 await_members_ns(const struct link_tcp_options *options)
 {
-    uint64_t near_ns = options->key ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS;
+    uint64_t near_ns = options->key ? PEER_REDIAL_KEYED_NS : PEER_REDIAL_NS;
     uint64_t far_ns = timeout_for(TIMEOUT_ANSWER, options->election_ns, 0);
-    return amount_max(near_ns, amount_min(far_ns, LINK_TCP_HELLO_NS));
+    return amount_max(near_ns, amount_min(far_ns, PEER_HANDSHAKE_NS));
 }
 
 int
@@ -550,9 +551,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     if (options->awaits_members && (options->key || !net_addr_is_loopback(&tcp->self.addr)))
         tcp->base.await_members_ns = await_members_ns(options);
     if (options->awaits_members)
-        tcp->base.founding_wait_ns = net_addr_is_loopback(&tcp->self.addr)
-                                         ? LINK_TCP_REDIAL_LOOPBACK_NS
-                                         : LINK_TCP_REDIAL_NS;
+        tcp->base.founding_wait_ns =
+            net_addr_is_loopback(&tcp->self.addr) ? PEER_REDIAL_LOOPBACK_NS : PEER_REDIAL_NS;
     skein_scope_init(&tcp->scope);
     link_tcp_init_inbounds(tcp);
     list_init(&tcp->outbounds);

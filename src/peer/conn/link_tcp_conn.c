@@ -3,6 +3,7 @@
 #include "net/socket.h"
 #include "obs/log.h"
 #include "peer/conn/link_tcp_internal.h"
+#include "peer/durations.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 
@@ -138,7 +139,7 @@ link_tcp_conn_close(struct peer_conn *conn)
         tcp->handler->on_doubt)
         tcp->handler->on_doubt(tcp->handler->owner, conn->node);
     if (writer_on(conn))
-        (void)!skein_stream_shutdown(conn->stream, skein_deadline_in(LINK_TCP_SEND_NS));
+        (void)!skein_stream_shutdown(conn->stream, skein_deadline_in(PEER_DEAD_NS));
     while ((out = writer_on(conn)))
         (void)!skein_wait(&out->idle, SKEIN_NEVER);
     peer_conn_close(conn);

@@ -8,6 +8,7 @@
 #include "base/wire.h"
 #include "net/quic/relay.h"
 #include "net/stream/socket.h"
+#include "peer/durations.h"
 #include "skein/fiber.h"
 #include "skein/file.h"
 #include "skein/socket.h"
@@ -235,7 +236,7 @@ shake_hands(struct link_tcp_inbound *in, uint64_t deadline_ns)
         hand_over(in, greeting.channel, frame);
         rc = -SKEIN_ECLOSED;
     } else {
-        rc = peer_conn_accept(conn, &end, &greeting, judge, skein_deadline_in(LINK_TCP_HELLO_NS));
+        rc = peer_conn_accept(conn, &end, &greeting, judge, skein_deadline_in(PEER_HANDSHAKE_NS));
     }
     bytes_unref(&frame);
     return rc < 0 ? rc : attach(conn);
@@ -247,7 +248,7 @@ read_inbound(void *arg)
     struct link_tcp_inbound *in = arg;
     struct peer_conn *conn = &in->conn;
     struct link_tcp *tcp = conn->owner;
-    uint64_t deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS);
+    uint64_t deadline_ns = skein_deadline_in(PEER_HANDSHAKE_NS);
     if (authenticate(in, deadline_ns) == 0 && shake_hands(in, deadline_ns) == 0)
         (void)link_tcp_receive(conn);
     link_tcp_conn_close(conn);
@@ -312,7 +313,7 @@ link_tcp_init_inbounds(struct link_tcp *tcp)
 {
     list_init(&tcp->inbounds);
     net_guard_init(&tcp->strangers, (struct net_guard_options){.count_max = LINK_TCP_INBOUND_MAX,
-                                                               .timeout_ns = LINK_TCP_HELLO_NS,
+                                                               .timeout_ns = PEER_HANDSHAKE_NS,
                                                                .evict = evict});
 }
 

@@ -19,19 +19,9 @@
 #define LINK_TCP_INBOUND_MAX 64u
 /* The additional inbound connections that a link with keys allows. */
 #define LINK_TCP_INBOUND_KEYED (REPLICA_NODES_MAX * (LINK_MEMBER_END - 1u))
-#define LINK_TCP_HELLO_NS (5 * SECOND_NS)
 /* The limit on unsent bytes in a socket's buffer. It is small, so that the link's own queue shows
  * nearly all the data that a new message has to wait for. */
 #define LINK_TCP_UNSENT_BYTES (128u << 10)
-#define LINK_TCP_BACKOFF_MIN_NS (50 * MS_NS)
-#define LINK_TCP_BACKOFF_MAX_NS (1000 * MS_NS)
-/* The longest time between two connection attempts of a peer that keeps dialling a node that is
- * down. It is longer with keys, because QUIC retransmits a handshake after 1 s and 3 s, and starts
- * a new handshake only after 5 s and a backoff. */
-#define LINK_TCP_REDIAL_NS (LINK_TCP_BACKOFF_MAX_NS + 200 * MS_NS)
-#define LINK_TCP_REDIAL_KEYED_NS (LINK_TCP_REDIAL_NS + 2000 * MS_NS)
-/* On loopback, a closed port is dialled without a backoff, so that a first start can be quick. */
-#define LINK_TCP_REDIAL_LOOPBACK_NS (LINK_TCP_BACKOFF_MIN_NS + 200 * MS_NS)
 
 /* A queue of messages for a peer, which has its own writer fiber. */
 struct link_tcp_lane {

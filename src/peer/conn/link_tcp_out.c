@@ -5,6 +5,7 @@
 
 #include "base/wire.h"
 #include "net/dialer.h"
+#include "peer/durations.h"
 #include "skein/fiber.h"
 #include "obs/log.h"
 #include "obs/log_fields.h"
@@ -234,7 +235,7 @@ connect_once(struct link_tcp_outbound *out, uint32_t turn, struct peer_conn *con
                              .channel = out->channel,
                              .is_keyed = is_keyed,
                              .is_quic = is_quic,
-                             .deadline_ns = skein_deadline_in(LINK_TCP_HELLO_NS),
+                             .deadline_ns = skein_deadline_in(PEER_HANDSHAKE_NS),
                              .dns = &tcp->dns,
                              .secure = tcp->secure,
                              .may_relay = is_quic && link_relays(&tcp->base),
@@ -265,7 +266,7 @@ connect_once(struct link_tcp_outbound *out, uint32_t turn, struct peer_conn *con
 static void
 dial_again_and_again(struct link_tcp_outbound *out)
 {
-    struct net_redial redial = net_redial_of(LINK_TCP_BACKOFF_MIN_NS, LINK_TCP_BACKOFF_MAX_NS);
+    struct net_redial redial = net_redial_of(PEER_BACKOFF_NS_MIN, PEER_BACKOFF_NS_MAX);
     struct link_outage outage = {0};
     uint32_t attempt = 0;
     while (!skein_cancelled() && wait_for_control(out) == 0 && !out->gone) {
@@ -289,8 +290,8 @@ dial_again_and_again(struct link_tcp_outbound *out)
             obs_log(OBS_WARN, "link", "still cannot connect", "node=%u to=%u error=%s",
                     out->tcp->node, out->node, skein_error_name(rc));
         uint64_t redial_ns = net_redial_at(&redial, was_welcome);
-        if (out->tcp->base.founding_wait_ns == LINK_TCP_REDIAL_LOOPBACK_NS && link_is_hang_up(rc))
-            redial_ns = skein_deadline_in(LINK_TCP_BACKOFF_MIN_NS);
+        if (out->tcp->base.founding_wait_ns == PEER_REDIAL_LOOPBACK_NS && link_is_hang_up(rc))
+            redial_ns = skein_deadline_in(PEER_BACKOFF_NS_MIN);
         if (skein_sleep(redial_ns) < 0)
             return;
     }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The sending half: writes the messages that are queued for a peer to its current connection. */
 #include "peer/conn/link_tcp_internal.h"
+#include "peer/durations.h"
 #include "skein/error.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
@@ -32,7 +33,7 @@ send_by(struct link_tcp_lane *lane, const struct peer_batch *batch)
         return 0;
     }
     lane->writing = conn;
-    rc = peer_conn_write(conn, batch, LINK_TCP_SEND_NS);
+    rc = peer_conn_write(conn, batch, PEER_DEAD_NS);
     lane->writing = NULL;
     if (rc == 0) {
         out->tcp->stats.sent += batch->message_count;

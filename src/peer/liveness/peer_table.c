@@ -321,7 +321,7 @@ peer_table_verdict_ns(const struct peer_table *table, uint32_t node)
     uint64_t now_ns = skein_now_ns();
     if (is_held_up(peer, now_ns))
         return now_ns + 4 * table->period_ns;
-    return amount_max(atomic_load(&peer->verdict_ns), now_ns) + MS_NS;
+    return amount_max(atomic_load(&peer->verdict_ns), now_ns) + PEER_LAST_LOOK_NS;
 }
 
 uint64_t

@@ -80,8 +80,6 @@ struct skein_addr link_tcp_listen_addr(struct replica_link *link);
  * served too. Returns NULL if @link has none. */
 struct skein_quic *link_secure_quic(const struct replica_link *link);
 
-#define LINK_TCP_SEND_NS (10 * SECOND_NS)
-
 /* link_watch - let the kernel notice within 10 s that the socket's peer has vanished. */
 void link_watch(int handle);
 

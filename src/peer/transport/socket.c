@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mutation.h"
+#include "peer/durations.h"
 #include "skein/error.h"
 #include "skein/net.h"
 
@@ -18,9 +19,9 @@ void
 link_watch(int handle)
 {
     static const struct skein_socket_option options[] = {
-        {SKEIN_SOCKET_USER_TIMEOUT_MS, LINK_TCP_SEND_NS / 1000000},
-        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, 5},
-        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, 2},
+        {SKEIN_SOCKET_USER_TIMEOUT_MS, PEER_DEAD_NS / MS_NS},
+        {SKEIN_SOCKET_KEEPALIVE_IDLE_S, PEER_TCP_IDLE_NS / SECOND_NS},
+        {SKEIN_SOCKET_KEEPALIVE_INTERVAL_S, PEER_TCP_PROBE_NS / SECOND_NS},
         {SKEIN_SOCKET_KEEPALIVE, 1}};
     if (mutation_on(MUTATION_DEAD_CONNECTION_KEPT))
         return;

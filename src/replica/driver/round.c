@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One round of the driver for one host: ticks, messages, and a turn for each group with work. */
 #include "core/housekeeping.h"
+#include "peer/durations.h"
 #include "replica/apply/internal.h"
 #include "replica/apply/fatal.h"
 #include "replica/apply/load.h"
@@ -273,7 +274,7 @@ end_batching(struct host *host, uint64_t now_ns)
 }
 
 /*
- * Returns when a dormant host next wakes: at the next multiple of BEAT_DORMANT_NS on the wall
+ * Returns when a dormant host next wakes: at the next multiple of PEER_DORMANT_NS on the wall
  * clock, so that all nodes wake together. A dormant host answers each status message with its own,
  * so nodes that woke at different times would exchange more messages. A wrong clock costs only
  * those messages. The extra millisecond keeps a slightly fast timer from firing twice.
@@ -281,7 +282,7 @@ end_batching(struct host *host, uint64_t now_ns)
 static uint64_t
 dormant_deadline_ns(void)
 {
-    return skein_deadline_in(BEAT_DORMANT_NS - skein_wall_ns() % BEAT_DORMANT_NS + MS_NS);
+    return skein_deadline_in(PEER_DORMANT_NS - skein_wall_ns() % PEER_DORMANT_NS + MS_NS);
 }
 
 /*

@@ -8,6 +8,7 @@
 #include "base/hash/crc32c.h"
 #include "base/units.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "replica/digest.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/upgrade/upgrade.h"
@@ -45,7 +46,8 @@
 static bool
 is_quiet(const struct host *host)
 {
-    return !host->options.driver && timeout_keep_alive_ns(host->options.tick_ns) > STATUS_MSG_NS;
+    return !host->options.driver &&
+           timeout_keep_alive_ns(host->options.tick_ns) > PEER_KEEP_ALIVE_NS;
 }
 
 static uint32_t
@@ -67,7 +69,7 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
     const struct peer_told *last = &peer->told;
     uint64_t age_ns = now->at_ns - last->at_ns, expected_ms = last->wall_ms + age_ns / MS_NS;
     return now->digest == last->digest &&
-           age_ns + STATUS_MSG_NS < reach_status_gap_ns(host, peer) &&
+           age_ns + PEER_KEEP_ALIVE_NS < reach_status_gap_ns(host, peer) &&
            now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
 }
 
@@ -158,7 +160,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         return;
     host->status_msg.reach_digest = digest;
     if (is_due) {
-        host->status_msg.next_ns = now_ns + STATUS_MSG_NS;
+        host->status_msg.next_ns = now_ns + PEER_KEEP_ALIVE_NS;
         /* Called so that an idle node detects wall clock jumps too. */
         (void)trusted_own_ms(&host->steady_clock);
         balance_measure(host, now_ns);

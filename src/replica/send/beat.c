@@ -6,6 +6,7 @@
  * The hosts of a shared driver are too many to send beats. Their groups wake when the connection
  * breaks, when a request is not answered at once, or when status messages stay away.
  */
+#include "peer/durations.h"
 #include "replica/replica.h"
 #include "replica/send/send.h"
 #include "replica/membership/indexes.h"
@@ -59,7 +60,7 @@ beat_tick(struct host *host, uint64_t now_ns)
 {
     bool beats = !host->options.driver;
     uint64_t timeout_ns =
-        beats ? host->options.election_ticks * host->options.tick_ns : BEAT_DORMANT_NS * 3 / 2;
+        beats ? host->options.election_ticks * host->options.tick_ns : PEER_DORMANT_NS * 3 / 2;
     if (host->options.quiesce_ticks == 0 || host->bootstrap.state == BOOTSTRAP_UNINITIALIZED)
         return;
     for (uint32_t i = 0; i < host->peer_count; i++) {

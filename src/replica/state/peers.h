@@ -10,9 +10,6 @@
 
 /* The parts of a host that concern its messages to and from other nodes. */
 
-/* How often a dormant host is ticked, and so sends its status message. */
-#define BEAT_DORMANT_NS UINT64_C(10000000000)
-
 /* ---- driver/inbox.c ---- */
 
 struct inbox_message {

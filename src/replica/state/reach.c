@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "peer/conn/link_relay.h"
+#include "peer/durations.h"
 #include "replica/membership/indexes.h"
 #include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
@@ -14,7 +15,7 @@
 uint64_t
 reach_status_gap_ns(const struct host *host, const struct peer *peer)
 {
-    return peer->told.is_quiet ? timeout_keep_alive_ns(host->options.tick_ns) : STATUS_MSG_NS;
+    return peer->told.is_quiet ? timeout_keep_alive_ns(host->options.tick_ns) : PEER_KEEP_ALIVE_NS;
 }
 
 uint64_t
@@ -23,7 +24,7 @@ replica_keep_alive_ns(const struct replica *replica, uint32_t node)
     const struct peer *peer = host_peer(replica->host, node);
     if (node == replica->host->options.node)
         return timeout_keep_alive_ns(replica->host->options.tick_ns);
-    return peer ? reach_status_gap_ns(replica->host, peer) : STATUS_MSG_NS;
+    return peer ? reach_status_gap_ns(replica->host, peer) : PEER_KEEP_ALIVE_NS;
 }
 
 static uint64_t

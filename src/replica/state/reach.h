@@ -14,8 +14,6 @@
 struct host;
 struct peer;
 
-#define STATUS_MSG_NS UINT64_C(1000000000)
-
 /* reach_status_gap_ns - the longest pause between two status messages of a healthy @peer. Every
  * rule for an overdue message or a stale report is based on this interval. */
 uint64_t reach_status_gap_ns(const struct host *host, const struct peer *peer);

@@ -4,6 +4,7 @@
 
 #include "base/audit_act.h"
 #include "base/units.h"
+#include "peer/durations.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/membership/indexes.h"
@@ -100,7 +101,7 @@ members_answers(const struct replica *replica, uint32_t node)
         return true;
     const struct peer *peer = host_peer(replica->host, node);
     if (replica->host->schedule.is_dormant) {
-        timeout_ns += BEAT_DORMANT_NS;
+        timeout_ns += PEER_DORMANT_NS;
         peer = peer && replica->host->link->ops->connected(replica->host->link, node) ? peer : NULL;
     }
     return peer && peer->path.heard_ns && skein_now_ns() - peer->path.heard_ns <= timeout_ns;

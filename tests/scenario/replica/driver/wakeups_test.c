@@ -5,6 +5,7 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
+#include "peer/durations.h"
 #include "replica/replica.h"
 
 static struct skein_scope scope;
@@ -188,7 +189,7 @@ REPLICA_SCENARIO(dormant_nodes_keep_one_rhythm, 3)
     const uint64_t seen_ns = skein_now_ns();
     for (uint32_t i = 0; i < 2; i++) {
         const uint64_t count = sent->count;
-        sleep_ms(10 * BEAT_DORMANT_NS / MS_NS);
+        sleep_ms(10 * PEER_DORMANT_NS / MS_NS);
         EXPECT_IN(sent->count - count, 2 * 9, 2 * 11);
         fixture_host()->wall_offset_ns -= (int64_t)(3604 * SECOND_NS);
     }

@@ -2,6 +2,7 @@
 /* Goal: a link sets up its sockets as it should, and keeps no fiber or record that it no longer
  * needs. Node n listens on the port 7100 + n. */
 #include "core/sched/internal.h"
+#include "peer/durations.h"
 #include "replica/white_box.h"
 #include "peer/wire/hello.h"
 #include "skein/group.h"
@@ -88,7 +89,7 @@ HOST_SCENARIO(connections)
         start(1, has_keys);
         start(2, has_keys);
         EXPECT_IS(links[1]->base.await_members_ns,
-                  has_keys ? LINK_TCP_REDIAL_KEYED_NS : LINK_TCP_REDIAL_NS);
+                  has_keys ? PEER_REDIAL_KEYED_NS : PEER_REDIAL_NS);
         const struct link_tcp_outbound *out =
             link_tcp_find(links[1], 2, has_keys ? LINK_CONTROL : LINK_PLAIN);
         AWAIT(out->dialled && out->accepted, SECOND_NS);
@@ -97,7 +98,7 @@ HOST_SCENARIO(connections)
             const struct peer_conn *conn = i ? out->dialled : out->accepted;
             EXPECT(replica_key_is_set(&conn->key) == has_keys && conn->channel == out->channel);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_KEEPALIVE), 1);
-            EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), LINK_TCP_SEND_NS / MS_NS);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), PEER_DEAD_NS / MS_NS);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
         }
         stop(1);
