@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The sources of the store by folder. FOLDERS says what each folder holds.
 kv_folders = {
-  '.': ['caller', 'directory', 'evictor', 'fanout_link', 'node', 'settings', 'shortage'],
+  '.': ['caller', 'directory', 'evictor', 'node', 'settings', 'shortage'],
   'acl': ['account', 'rules'],
   'admin': ['admin', 'browse', 'report'],
   'backup': ['checkpoint_scan', 'commands', 'export', 'past', 'source', 'writes'],

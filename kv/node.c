@@ -11,6 +11,7 @@
 #include "kv/lua/vm.h"
 #include "kv/directory.h"
 #include "kv/node_parts.h"
+#include "kv/server/nodes/fanout.h"
 #include "kv/group/group.h"
 #include "kv/group/long_read.h"
 #include "kv/server/pubsub/feed/follower.h"
@@ -135,7 +136,7 @@ open_server(struct kv_node *node, char out_why[512])
     server.allow_plaintext = options->allow_plaintext;
     server.client_descriptors_max = kv_resources_clients_max(&options->resources, group_count);
     kv_long_reads_init(&node->long_reads);
-    server.fanout_link = &kv_fanout_link;
+    server.link = options->replica.link;
     server.guard = options->guard;
     server.acl_cache = node->acl_cache = kv_acl_cache_open(&node->replicas.access);
     server.long_reads = &node->long_reads;
@@ -146,11 +147,13 @@ open_server(struct kv_node *node, char out_why[512])
                  : 0;
     if (explain_spawn(rc, out_why) == 0)
         rc = kv_server_open(&node->server, &server, out_why);
+    if (rc == 0)
+        peer_serve(server.link->node, PEER_PROGRAM, kv_fanout_serve, node->server,
+                   &node->server->scope);
     if (rc == 0 && !node->shards)
         rc = start_server_fibers(node, out_why);
     if (rc < 0 || !node->replicas.root)
         return rc;
-    control_side_listen_for_service(node->replicas.root, kv_fanout_on_frame, node->server);
     for (uint32_t i = 0; i < group_count; i++)
         kv_machine_place(replica_machine(replica_group(node->replicas.root, i)),
                          node->server->layout->parts[i].slots, skein_now_ns);
@@ -365,9 +368,9 @@ kv_node_drain(struct kv_node *node, uint64_t deadline_ns)
 {
     struct kv_server *server = node->server;
     node->server = NULL;
+    if (server && node_replicas_have_link(&node->replicas))
+        peer_withdraw(server->options.link->node, PEER_PROGRAM);
     kv_server_stop(server, deadline_ns);
-    if (node->replicas.root)
-        control_side_listen_for_service(node->replicas.root, NULL, NULL);
     return skein_now_ns() < deadline_ns ? 0 : -SKEIN_ETIMEDOUT;
 }
 

@@ -5,8 +5,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "kv/server/nodes/fanout.h"
-
 /* The interfaces of the files in this folder that export only a few functions. */
 
 /* ---- evictor.c ---- */
@@ -14,11 +12,5 @@
 /* kv_evictor_run - a fiber's function, for a struct kv_server that has a `shortage`. It evicts keys
  * for this node's limits, whichever node they are written through, until it is cancelled. */
 void kv_evictor_run(void *arg);
-
-/* ---- fanout_link.c ---- */
-
-/* Frames travel on the root's link until there is a partition map, and then on the connections of
- * the partition library, which also reach data nodes. */
-extern const struct kv_fanout_link kv_fanout_link;
 
 #endif

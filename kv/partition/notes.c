@@ -9,7 +9,6 @@
 #include "base/units.h"
 #include "cluster/partition/node_list.h"
 #include "kv/partition/shards.h"
-#include "kv/server/nodes/fanout.h"
 #include "skein/shard.h"
 
 #define SHORTAGE_REPEAT_NS (500 * MS_NS)
@@ -73,11 +72,6 @@ void
 kv_notes_receive(void *owner, uint32_t from, struct bytes note)
 {
     struct kv_shards *shards = owner;
-    if (note.count > 0 && note.data[0] == KV_FANOUT_TAG) {
-        if (shards->of[0]->server)
-            kv_fanout_on_frame(shards->of[0]->server, from, note);
-        return;
-    }
     if (note.count >= NOTE_BYTES && note.data[0] == KV_NOTE_SHORTAGE &&
         from != shards->options.replica.node) {
         struct kv_node_report *report = place_report(&shards->reports, from);

@@ -20,6 +20,7 @@
 #include "kv/server/blocking/blocking.h"
 #include "kv/server/conn.h"
 #include "kv/server/local/settings.h"
+#include "kv/server/nodes/census.h"
 #include "kv/server/nodes/fanout.h"
 #include "kv/server/blocking/lag.h"
 #include "kv/server/pubsub/pubsub_remote.h"
@@ -371,7 +372,7 @@ kv_server_free(struct kv_server *server)
     mem_free(server->versioned_parts);
     mem_free(server->log_leads);
     kv_settings_close(server);
-    kv_fanout_close(server);
+    kv_census_unref(server->census);
     kv_pubsub_remote_close(&server->pubsub);
     skein_assert(server->blocked.pools.by_partition.count == 0);
     hash_table_deinit(&server->blocked.pools.by_partition);

@@ -81,7 +81,7 @@ struct kv_server_options {
     /* The read level of clients that choose none: linearizable or lease. */
     enum replica_level read_level;
     uint32_t redis_version;                    /* kv/command/version.h */
-    const struct kv_fanout_link *fanout_link;  /* NULL: there are no other nodes to ask */
+    struct replica_link *link;                 /* NULL: there are no other nodes to ask */
     const char *cluster_name, *sentinel_names; /* kv/server/sentinel.h; borrowed, may be NULL */
     /* If set, no client is accepted until kv_server_accept is called. */
     bool deferred;
@@ -163,7 +163,7 @@ struct kv_server {
     struct kv_downloads downloads;
     struct kv_sentinel *sentinel;
     struct kv_eviction *eviction;
-    struct kv_fanout *fanout;
+    struct kv_census *census;                   /* the latest, or NULL */
     struct kv_versioned_parts *versioned_parts; /* key_versions.c */
     struct kv_log_leads *log_leads;             /* conn_expiry.c */
     struct kv_shared_settings *shared_settings; /* local_settings.c */

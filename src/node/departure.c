@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A message is u8 CONTROL_SIDE_SERVICE | u8 kind. */
+/* A message to PEER_DEPARTURE is u8 kind. */
 #include "node/departure.h"
 
 #include "base/units.h"
 #include "obs/log.h"
+#include "peer/call.h"
+#include "peer/conn/link_relay.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/membership/member_change.h"
@@ -19,8 +21,9 @@ enum message_kind { MESSAGE_LEAVE = 1, MESSAGE_DRAINED };
 static bool
 send_message(struct node_departure *departure, uint32_t node, enum message_kind kind)
 {
-    const uint8_t message[] = {CONTROL_SIDE_SERVICE, kind};
-    return control_side_send(departure->root, node, message, sizeof message);
+    const uint8_t message = kind;
+    return peer_tell(replica_link_of(departure->root)->node, node, PEER_DEPARTURE,
+                     bytes_borrow(&message, 1));
 }
 
 /* ---- the leader ---- */
@@ -54,11 +57,12 @@ may_remove(void *arg, uint32_t node)
 
 /* ---- the node that leaves ---- */
 
-static void
-on_message(void *arg, uint32_t from, struct bytes message)
+static int
+on_message(void *arg, const struct peer_request *request, struct wire_writer *unused)
 {
     struct node_departure *departure = arg;
-    uint8_t kind = message.count >= 2 ? message.data[1] : 0;
+    const uint32_t from = request->from;
+    uint8_t kind = request->body.count > 0 ? request->body.data[0] : 0;
     if (kind == MESSAGE_DRAINED) {
         struct departure_notice *notice = find_notice(departure, from);
         notice->is_answered |= notice->node == from;
@@ -68,6 +72,7 @@ on_message(void *arg, uint32_t from, struct bytes message)
         if (departure->is_drained)
             (void)send_message(departure, from, MESSAGE_DRAINED);
     }
+    return 0;
 }
 
 /* A node that has missed its own removal has no leader any more. */
@@ -119,7 +124,7 @@ node_departure_start(struct node_departure *departure, struct replica *root,
     if (rc < 0)
         return rc;
     departure->root = root;
-    control_side_listen_for_service(root, on_message, departure);
+    peer_serve(replica_link_of(root)->node, PEER_DEPARTURE, on_message, departure, NULL);
     replica_ask_before_removal(root, may_remove, departure);
     return 0;
 }
@@ -129,7 +134,7 @@ node_departure_stop(struct node_departure *departure)
 {
     if (!departure->root)
         return;
-    control_side_listen_for_service(departure->root, NULL, NULL);
+    peer_withdraw(replica_link_of(departure->root)->node, PEER_DEPARTURE);
     replica_ask_before_removal(departure->root, NULL, NULL);
     skein_scope_cancel(&departure->scope);
     skein_scope_join(&departure->scope);

@@ -108,9 +108,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .hooks = hooks,
                                      .owner = owner,
                                      .serve_root = root_access_serve,
-                                     .root_arg = &replicas->access,
-                                     .serve_history = history_keeper_serve,
-                                     .history_arg = replicas->history};
+                                     .root_arg = &replicas->access};
     host.replica.history = history_keeper_folder(replicas->history);
     host.replica.progress = replicas->progress;
     host.replica.account = replicas->account;

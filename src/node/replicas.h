@@ -87,4 +87,12 @@ void node_replicas_stop_partitions(struct node_replicas *replicas, uint64_t dead
 /* node_replicas_stop - transfer leadership, and close all that is open. */
 void node_replicas_stop(struct node_replicas *replicas, uint64_t deadline_ns);
 
+/* node_replicas_have_link - whether the link of the options is still open. A data node loses it
+ * with its partitions, also if those fail to open. */
+static inline bool
+node_replicas_have_link(const struct node_replicas *replicas)
+{
+    return replicas->root || replicas->host || replicas->link;
+}
+
 #endif

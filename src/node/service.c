@@ -116,7 +116,6 @@ open_replicas(struct skein_node *user, char out_why[512])
                                                  .prune = prune,
                                                  .serves_without_map = true,
                                                  .serve = serve,
-                                                 .serve_versions = node_versions_serve,
                                                  .on_map = on_map,
                                                  .on_note = on_note,
                                                  .may_partition = node_versions_may_partition,
@@ -125,7 +124,6 @@ open_replicas(struct skein_node *user, char out_why[512])
         .prune = prune,
         .serve = serve,
         .serves_without_map = true,
-        .serve_versions = node_versions_serve,
         .on_map = on_map,
         .objection = "this service cannot be partitioned: its program sets neither drop nor merge "
                      "in skein_node_options, nor a routing_key"};
@@ -154,6 +152,7 @@ open_replicas(struct skein_node *user, char out_why[512])
                                        out_why);
     if (rc < 0)
         return rc;
+    node_versions_open(user);
     partition_api_attach(user->machine.partitions, user->replicas.root, user->replicas.host);
     partition_api_observe(user->machine.partitions, node_record_request, user);
     node_draw_splits(user);

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "node/versions.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "cluster/admin/schema.h"
@@ -296,17 +298,18 @@ take_hello(struct skein_node *node, struct bytes hello)
     return edition;
 }
 
-int
-node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply)
+static int
+serve(void *owner, const struct peer_request *asked, struct wire_writer *reply)
 {
     struct skein_node *node = owner;
+    const struct bytes request = asked->body;
     const struct node_versions *versions = &node->versions;
     if (request.count == 1 && request.data[0] == CALL_CAN_PARTITION) {
         wire_put_u8(reply, node->machine.can_partition);
         return 0;
     }
     if (!versions->is_running)
-        return -SKEIN_ENOTLEADER;
+        return -ESHUTDOWN;
     if (request.count == 0)
         return -SKEIN_EPROTO;
     struct bytes body = bytes_borrow(request.data + 1, request.count - 1);
@@ -325,6 +328,21 @@ node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply
         return -SKEIN_EPROTO;
     put_hello(node, reply);
     return 0;
+}
+
+void
+node_versions_open(struct skein_node *node)
+{
+    skein_scope_init(&node->versions.scope);
+    node->versions.is_open = true;
+    peer_serve(partition_peer_node(shard_of(node)), PEER_VERSIONS, serve, node,
+               &node->versions.scope);
+}
+
+static struct peer_call
+call_of(const struct skein_node *node, struct bytes request)
+{
+    return (struct peer_call){PEER_VERSIONS, request, deadline_for(node, TIMEOUT_BARRIER)};
 }
 
 /* Returns the lowest node number above @after that runs @description and is not silent, or 0.
@@ -354,9 +372,8 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
     wire_put_raw(&request, command.data, command.count);
     uint32_t number = 0;
     while (!is_answered && (number = next_to_ask(versions, description, number)) != 0) {
-        struct ask_reply reply =
-            ask_one(shard_of(node), number, ASK_VERSIONS, bytes_borrow(request.data, request.count),
-                    deadline_for(node, TIMEOUT_BARRIER));
+        const struct peer_call call = call_of(node, bytes_borrow(request.data, request.count));
+        struct peer_reply reply = peer_call(partition_peer_node(shard_of(node)), number, &call);
         struct node_version *version;
         is_answered = reply.status == 0;
         if (is_answered)
@@ -371,7 +388,7 @@ node_versions_try(struct skein_node *node, struct bytes description, struct byte
 
 /* Returns why @reply does not show that its node can run partitions, or NULL if it does. */
 static const char *
-doubt_of(const struct ask_reply *reply, bool is_founding)
+doubt_of(const struct peer_reply *reply, bool is_founding)
 {
     if (reply->status == 0 && reply->body.count == 1)
         return reply->body.data[0] ? NULL : "runs a version of the service without partitions";
@@ -392,14 +409,15 @@ node_versions_may_partition(void *owner, bool is_asked, char out_why[SKEIN_WHY_B
         if (node_list_at(&nodes, i) != node->node.settings->replica.node &&
             !skein_node_is_witness(node, node_list_at(&nodes, i)))
             node_list_add(&others, node_list_at(&nodes, i));
-    struct ask_replies replies = ask_all(shard_of(node), &others, ASK_VERSIONS,
-                                         bytes_borrow(&(uint8_t){CALL_CAN_PARTITION}, 1),
-                                         deadline_for(node, TIMEOUT_BARRIER));
+    const uint8_t request = CALL_CAN_PARTITION;
+    const struct peer_call call = call_of(node, bytes_borrow(&request, 1));
+    struct peer_replies replies =
+        peer_call_all(partition_peer_node(shard_of(node)), others.numbers, others.count, &call);
     for (uint32_t i = 0; i < replies.count && !doubt; i++)
         if ((doubt = doubt_of(&replies.list[i], !is_asked && node->versions.is_directory_new)))
             snprintf(out_why, SKEIN_WHY_BYTES_MAX, "node %u %s; upgrade and start all nodes first",
                      node_list_at(&others, i), doubt);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     return !doubt;
 }
 
@@ -422,16 +440,16 @@ greet(struct skein_node *node, const struct node_list *nodes, bool asks_all)
         if (asks_all || !version || !version->is_greeted || node_version_matters(node, version))
             node_list_add(&asked, node_list_at(nodes, i));
     }
-    struct ask_replies replies =
-        ask_all(shard_of(node), &asked, ASK_VERSIONS, bytes_borrow(request.data, request.count),
-                deadline_for(node, TIMEOUT_BARRIER));
+    const struct peer_call call = call_of(node, bytes_borrow(request.data, request.count));
+    struct peer_replies replies =
+        peer_call_all(partition_peer_node(shard_of(node)), asked.numbers, asked.count, &call);
     for (uint32_t i = 0; i < replies.count; i++) {
         uint16_t edition = replies.list[i].status == 0 ? take_hello(node, replies.list[i].body) : 0;
         if (edition < common)
             common = edition;
     }
     wire_writer_deinit(&request);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     return common;
 }
 
@@ -536,7 +554,6 @@ node_versions_start(struct skein_node *node)
             note_unknown_past(versions);
         note(node, node->node.settings->replica.node, own_edition(node), versions->description);
     }
-    skein_scope_init(&versions->scope);
     versions->is_running = true;
     if (!is_described && (own_edition(node) == 1 || !node->machine.can_partition))
         return 0;
@@ -547,11 +564,15 @@ void
 node_versions_stop(struct skein_node *node)
 {
     struct node_versions *versions = &node->versions;
-    if (!versions->is_running)
+    const bool was_running = versions->is_running;
+    if (!versions->is_open)
         return;
-    versions->is_running = false;
+    versions->is_open = versions->is_running = false;
+    peer_withdraw(partition_peer_node(shard_of(node)), PEER_VERSIONS);
     skein_scope_cancel(&versions->scope);
     skein_scope_join(&versions->scope);
+    if (!was_running)
+        return;
     save(node);
     forget(versions);
 }

@@ -38,7 +38,7 @@ struct node_versions {
     size_t count, capacity;
     bool is_known; /* the list is from the file, or every node has had its chance to answer */
     bool is_mixed; /* node_version_matters is true of some entry */
-    bool is_running, is_unsaved, is_directory_new;
+    bool is_open, is_running, is_unsaved, is_directory_new;
     /* The editions that are known to be in force in some Raft group, and in all partitions. */
     uint16_t highest, lowest;
     struct skein_scope scope;
@@ -51,13 +51,12 @@ struct node_versions {
 int node_versions_check(struct skein_node *node,
                         char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
+/* node_versions_open - begin to answer other nodes, once the partitions are open. */
+void node_versions_open(struct skein_node *node);
 /* node_versions_start - once the replicas are open. **Returns** as skein_spawn. */
 int node_versions_start(struct skein_node *node) SKEIN_MUST_CHECK;
 /* node_versions_stop - before the replicas stop, with or without a start. */
 void node_versions_stop(struct skein_node *node);
-
-/* node_versions_serve - the hook of struct partition_hooks. */
-int node_versions_serve(void *owner, struct bytes request, struct wire_writer *reply);
 
 /* node_versions_may_partition - the hook of struct partition_hooks. */
 bool node_versions_may_partition(void *owner, bool is_asked, char out_why[SKEIN_WHY_BYTES_MAX]);

@@ -12,6 +12,8 @@ peer_lib = static_library('skein_peer',
   'conn/bulk.c', 'conn/link_relay.c', 'conn/link_tcp.c', 'conn/link_tcp_conn.c',
   'conn/link_tcp_in.c', 'conn/link_tcp_out.c', 'conn/link_tcp_write.c', 'conn/message.c',
   'conn/node.c',
+  'call/caller.c', 'call/calls.c', 'call/serve.c',
+  'previous/call.c',
   include_directories: inc)
 peer = declare_dependency(link_with: peer_lib, include_directories: inc,
   dependencies: [quic, tls, net, disk, core, obs, base])
@@ -28,4 +30,7 @@ if build_tests
         dependencies: [disk_fixture, peer, cmocka]), suite: 'unit', protocol: 'exitcode')
     endforeach
   endif
+  # A function that this test defines replaces the library's.
+  test('peer/call', executable('peer_call_test', 'call/call_test.c', dependencies: [peer, cmocka],
+    link_args: '-Wl,--allow-multiple-definition'), suite: 'unit', protocol: 'exitcode')
 endif

@@ -22,6 +22,8 @@
 enum peer_type {
     PEER_TYPE_PLACE = 7, /* where the sender listens (peer/conn/mesh_dial.c) */
     PEER_TYPE_FIRST = 16,
+    PEER_TYPE_CALL = PEER_TYPE_FIRST, /* peer/call/internal.h */
+    PEER_TYPE_REPLY,
 
     PEER_TYPE_END = 32
 };
@@ -56,6 +58,7 @@ peer_head_take(struct bytes *message, struct peer_head *out_head)
     return true;
 }
 
+struct peer_path;
 struct peer_shard;
 
 /* peer_shard_here - the current shard's part of @node. It is NULL if @node is NULL, and on a shard
@@ -79,6 +82,16 @@ enum peer_way peer_way_to(struct peer_shard *shard, uint32_t node);
  */
 int peer_send(struct peer_shard *shard, uint32_t node, const struct peer_head *head,
               struct bytes first, struct bytes rest, bool ahead);
+
+/* peer_path_to - what is known about whether @node answers on the connection that peer_send takes.
+ * **Returns** false if there can be no such connection. */
+bool peer_path_to(struct peer_shard *shard, uint32_t node, struct peer_path *out_path);
+
+/* These three are like those above, but take this shard's own connection also between members. */
+enum peer_way peer_way_apart(struct peer_shard *shard, uint32_t node);
+int peer_send_apart(struct peer_shard *shard, uint32_t node, const struct peer_head *head,
+                    struct bytes first, struct bytes rest, bool ahead);
+bool peer_path_apart(struct peer_shard *shard, uint32_t node, struct peer_path *out_path);
 
 /* A handler must not suspend. @body is borrowed, so take a reference to keep it. */
 typedef void peer_handler(void *arg, const struct peer_head *head, struct bytes body);

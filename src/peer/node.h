@@ -19,6 +19,12 @@ struct peer_node {
     /* The 16 bytes that the link's messages carry, so that another cluster of the same name drops
      * them. The link's owner sets it. While it is NULL, the link carries no typed messages. */
     const uint8_t *cluster_id;
+    /* The link's owner sets these two together with `cluster_id`. */
+    void *link_owner;
+    bool (*link_path_to)(void *owner, uint32_t node, struct peer_path *out_path);
+
+    struct peer_calls *calls;
+    struct previous_calls *previous_calls;
 };
 
 /* The part of a node that belongs to one shard. */

@@ -125,25 +125,4 @@ const struct skein_public_key *control_own_key(const struct replica *replica);
 /* control_silence_ns - the time since the last message from @node, or since this node started. */
 uint64_t control_silence_ns(const struct replica *replica, uint32_t node);
 
-/* ---- messages between the management layers of two nodes (control/side.c) ---- */
-
-#define CONTROL_SIDE_BYTES_MAX (64u << 10)
-
-/* Handles a message from another node. It runs on the driver's fiber, must not suspend, and borrows
- * @message. */
-typedef void control_side_handler(void *owner, uint32_t from, struct bytes message);
-
-/* control_side_listen - set the handler for these messages, or remove it with NULL. **Returns**
- * false if there is a handler already. */
-bool control_side_listen(struct replica *replica, control_side_handler *handler, void *owner);
-/* control_side_listen_for_service - set a second handler, for the messages that begin with the byte
- * CONTROL_SIDE_SERVICE. The management layer's messages are JSON, so they never begin with that
- * byte. */
-#define CONTROL_SIDE_SERVICE 0xff
-void control_side_listen_for_service(struct replica *replica, control_side_handler *handler,
-                                     void *owner);
-/* control_side_send - send a message to @node, without retries. **Returns** false if @node cannot
- * be reached now, runs a version without these messages, or the message is too long. */
-bool control_side_send(struct replica *replica, uint32_t node, const void *data, size_t count);
-
 #endif

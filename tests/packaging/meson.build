@@ -34,6 +34,8 @@ foreach name, arguments : {
     'upgrade': ['upgrade', '0.10.0'],
     'upgrade_lmdb': ['upgrade', '0.10.0', '--store', 'lmdb'],
     'upgrade_keys_partitions': ['upgrade', '0.10.0', '--keys', '--partitions', '4'],
+    'upgrade_calls': ['upgrade-calls', '0.10.0'],
+    'upgrade_calls_partitions': ['upgrade-calls', '0.10.0', '--partitions', '2'],
     'upgrade_setup': ['upgrade-setup', '0.10.0'],
     'upgrade_counters': ['upgrade-counters', '0.10.0', '--partitions', '2'],
     'upgrade_etcd': ['upgrade-etcd', '0.10.0'],

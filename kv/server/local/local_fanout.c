@@ -133,11 +133,14 @@ serve_script(struct kv_server *server, struct bytes digest, struct wire_writer *
     bytes_unref(&text);
 }
 
-void
-kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kind,
-                struct bytes request, struct wire_writer *out_answer)
+int
+kv_fanout_serve(void *arg, const struct peer_request *asked, struct wire_writer *out_answer)
 {
-    switch (kind) {
+    struct kv_server *server = arg;
+    if (asked->body.count == 0)
+        return -SKEIN_EPROTO;
+    const struct bytes request = bytes_borrow(asked->body.data + 1, asked->body.count - 1);
+    switch (asked->body.data[0]) {
     case KV_FANOUT_COMMAND:
         serve_command(server, request, out_answer);
         break;
@@ -152,7 +155,7 @@ kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kin
             wire_put_u8(out_answer, (uint8_t)kv_server_edition(server));
         break;
     case KV_FANOUT_SUBSCRIPTIONS:
-        kv_pubsub_serve_update(server, from, request, out_answer);
+        kv_pubsub_serve_update(server, asked->from, request, out_answer);
         break;
     case KV_FANOUT_REFRESH:
         kv_pubsub_await_announced(server);
@@ -166,4 +169,5 @@ kv_fanout_serve(struct kv_server *server, uint32_t from, enum kv_fanout_kind kin
     default: /* from a newer release */
         break;
     }
+    return 0;
 }

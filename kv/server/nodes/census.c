@@ -211,7 +211,7 @@ remember_leaderless(struct kv_census *census, struct kv_census *previous)
 static struct kv_census *
 recent_census(struct kv_server *server)
 {
-    struct kv_census **latest = kv_fanout_census(server), *census = *latest;
+    struct kv_census **latest = &server->census, *census = *latest;
     if (census && census->epoch == server->layout->epoch &&
         skein_now_ns() - census->begun_ns < AGE_NS_MAX) {
         census->refs++;

@@ -24,7 +24,7 @@
 
 #define HEARTBEAT_NS UINT64_C(1000000000)
 /* The limit on the size of a node's records. Other nodes do not count its topics beyond that. */
-#define RECORDS_BYTES_MAX (KV_FANOUT_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
+#define RECORDS_BYTES_MAX (PEER_CALL_BYTES_MAX - 2 * KV_PUBSUB_NAME_BYTES_MAX)
 #define RECORD_FRAME_BYTES 9u
 
 enum outcome { APPLIED, NEEDS_FULL };

@@ -5,6 +5,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "cluster/admin/internal.h"
+#include "peer/conn/link_relay.h"
 #include "cluster/admin/relays.h"
 #include "cluster/partition/node.h"
 #include "replica/api/api.h"
@@ -52,12 +53,14 @@ describe_node(struct skein_admin *admin)
         admin->group_count = replica_group_count(admin->replica);
         admin->data_dir = control_data_dir(admin->replica);
         admin->quic = control_quic(admin->replica);
+        admin->peer_node = replica_link_of(admin->replica)->node;
         return;
     }
     const struct partition_options *options = partition_shard_options(admin->partitions);
     admin->node = options->replica.node;
     admin->data_dir = options->replica.data_dir;
     admin->quic = link_secure_quic(options->link);
+    admin->peer_node = options->link->node;
 }
 
 static struct skein_admin *
@@ -87,7 +90,6 @@ create(struct root_access *root, const struct skein_admin_options *options)
     skein_waitq_init(&admin->peers.changed);
     skein_waitq_init(&admin->gauges.refreshed);
     list_init(&admin->peers.inbox);
-    pending_init(&admin->peers.asks);
     return admin;
 }
 
@@ -105,7 +107,6 @@ destroy(struct skein_admin *admin)
     /* Every call and every fiber has ended, and has undone what it had registered. */
     skein_assert(admin->command_count == 0 && admin->events.follower_count == 0);
     skein_assert(!admin->watch && !admin->backup_running && admin->quic_conn_count == 0);
-    skein_assert(admin->root->manage_arg != admin || !admin->root->manage);
     admin_peers_deinit(&admin->peers);
     for (size_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)
         json_decref(admin->events.local[i]);
@@ -152,11 +153,12 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
     }
     struct skein_admin *admin = create(root, options);
     admin->opened_ns = skein_now_ns();
-    if (admin->replica && !control_side_listen(admin->replica, admin_on_peer_message, admin)) {
+    if (peer_is_serving(admin->peer_node, PEER_NEWS)) {
         snprintf(out_why, 512, "the management API of this node is open already");
         destroy(admin);
         return -SKEIN_EEXIST;
     }
+    peer_serve(admin->peer_node, PEER_NEWS, admin_on_peer_message, admin, NULL);
     int rc = start(admin, out_why);
     if (rc < 0) {
         skein_admin_close(admin);
@@ -165,8 +167,9 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
     /* The edition needs every member up, which is likelier now than when somebody repairs it. */
     for (uint32_t i = 0; options->http_listen && i < admin->group_count; i++)
         control_want_edition(replica_group(admin->replica, i));
-    root->manage = admin_serve_data_node;
-    root->manage_arg = admin;
+    peer_serve(admin->peer_node, PEER_OPERATION_STEP, admin_serve_step, admin, &admin->scope);
+    if (admin->replica && !admin_is_witness(admin))
+        peer_serve(admin->peer_node, PEER_OPERATION, admin_serve_data_node, admin, &admin->scope);
     admin_open_relay(admin, true);
     (void)!skein_metrics_add(skein_shard_metrics(), admin, metrics, BASE_COUNT_OF(metrics), NULL,
                              0);
@@ -222,10 +225,10 @@ skein_admin_close(struct skein_admin *admin)
     skein_scope_cancel(&admin->scope);
     skein_scope_join(&admin->scope);
     skein_shield(false);
-    admin->root->manage = NULL;
     admin_open_relay(admin, false);
-    if (admin->replica)
-        control_side_listen(admin->replica, NULL, NULL);
+    peer_withdraw(admin->peer_node, PEER_OPERATION);
+    peer_withdraw(admin->peer_node, PEER_OPERATION_STEP);
+    peer_withdraw(admin->peer_node, PEER_NEWS);
     skein_metrics_remove(skein_shard_metrics(), admin);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges);
     skein_metrics_remove(skein_shard_metrics(), &admin->gauges.figures);

@@ -222,7 +222,7 @@ split_lines(const struct wire_writer *text)
 }
 
 static void
-reply_with_halted(struct admin_call *call, enum ask_service service)
+reply_with_halted(struct admin_call *call, enum peer_service service)
 {
     struct halted_replicas halted = {0};
     json_t *entries = json_array();
@@ -241,11 +241,11 @@ reply_with_halted(struct admin_call *call, enum ask_service service)
 void
 admin_list_fatal_entries(struct admin_call *call)
 {
-    reply_with_halted(call, ASK_HALTED_WRITES);
+    reply_with_halted(call, PEER_HALTED_WRITES);
 }
 
 void
 admin_retry_entry(struct admin_call *call)
 {
-    reply_with_halted(call, ASK_HALTED_RETRY);
+    reply_with_halted(call, PEER_HALTED_RETRY);
 }

@@ -1,38 +1,106 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Forwards management calls from a data node to the root. The node that has the client
- * authenticates, authorizes and audits a call, and a member runs it unless it is ADMIN_LOCAL. A
- * ROOT_MANAGE request is one of
+ * Runs management operations on other nodes. The node that has the client authenticates, authorizes
+ * and audits a call.
+ *
+ * A data node passes a whole call to a member, unless it is ADMIN_LOCAL. That is PEER_OPERATION:
  *
  *   {"operation": NAME, "args": {}, "caller": NAME, "role": N, "command": BOOLEAN}
  *   {"news": [...]}    reports and events, as members send them to each other (peers.c)
  *
- * and the reply to the first is {"status": N, "error": N, "result": {}}.
+ * A handler has other nodes do a step of its work with PEER_OPERATION_STEP:
+ *
+ *   {"operation": NAME, "args": {}}
+ *
+ * The reply to an operation is {"status": N, "error": N, "result": {}}.
  */
+#include <errno.h>
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/operator.h"
 #include "cluster/partition/timeouts.h"
+#include "core/backoff.h"
+#include "peer/liveness/peer_path.h"
+#include "peer/message.h"
 
 #define FOLLOW_NS (250 * MS_NS)
+#define PAUSE_NS_MIN (2 * MS_NS)
+#define PAUSE_NS (50 * MS_NS)
+
+/* **Ownership**: takes @value. */
+static void
+put_json(struct wire_writer *out, json_t *value)
+{
+    admin_json_put(out, value);
+    json_decref(value);
+}
+
+static json_t *
+parse(struct bytes text)
+{
+    return text.count ? admin_json_parse(text.data, text.count, NULL) : NULL;
+}
+
+static bool
+is_http_status(int64_t status)
+{
+    return status >= 200 && status <= 599;
+}
+
+/* Ends @call, which has run for another node. */
+static void
+finish(struct admin_call *call, struct wire_writer *reply)
+{
+    put_json(reply, json_pack("{s:i,s:i,s:O?}", "status", call->status, "error", call->error,
+                              "result", call->json));
+    admin_call_deinit(call);
+}
 
 /* ---- the data node ---- */
 
-/* **Ownership**: takes @request. */
-static int
-ask(struct partition_shard *shard, enum replica_kind kind, json_t *request, uint64_t deadline_ns,
-    json_t **out_reply)
+/* An operation may take until its deadline, as long as its member shows signs of life. */
+static bool
+still_answers(void *self, uint32_t node)
 {
+    struct peer_path path;
+    return peer_path_to(peer_shard_here(self), node, &path) &&
+           !peer_path_is_silent(&path, skein_now_ns());
+}
+
+/* Sends @request to one member after another, until one runs it. Only a request that @reads goes to
+ * a further member after it may have run. **Ownership**: takes @request. */
+static int
+ask_member(struct partition_shard *shard, bool reads, json_t *request, uint64_t deadline_ns,
+           json_t **out_reply)
+{
+    struct peer_node *self = partition_peer_node(shard);
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS);
     struct wire_writer text = {0};
-    struct bytes reply;
-    wire_put_u8(&text, ROOT_MANAGE);
-    admin_json_put(&text, request);
-    json_decref(request);
-    int rc = root_ask(shard, kind, &text, deadline_ns, &reply);
-    *out_reply = reply.count ? admin_json_parse(reply.data, reply.count, NULL) : NULL;
-    bytes_unref(&reply);
-    return rc;
+    put_json(&text, request);
+    const struct peer_call call = {PEER_OPERATION,
+                                   bytes_borrow(text.data, text.count),
+                                   deadline_ns,
+                                   .arg = self,
+                                   .patience = reads ? TIMEOUT_EXCHANGE : TIMEOUT_COMMIT,
+                                   .is_awaited = still_answers};
+    struct peer_reply reply;
+    uint32_t attempt_count = 0;
+    do {
+        uint32_t node = partition_choose_member(shard, attempt_count++);
+        reply = node ? peer_call(self, node, &call) : (struct peer_reply){.status = -ENOTCONN};
+        if (reply.status == -SKEIN_ETIMEDOUT)
+            reply.status = -SKEIN_EUNKNOWN;
+        if (reply.status == -ENOTCONN || reply.status == -ESHUTDOWN ||
+            reply.status == -SKEIN_ENOTLEADER || (reads && reply.status == -SKEIN_EUNKNOWN))
+            reply.status = -SKEIN_ENOLEADER;
+    } while (reply.status == -SKEIN_ENOLEADER && backoff_sleep(&backoff, deadline_ns) == 0 &&
+             skein_now_ns() < deadline_ns);
+    *out_reply = parse(reply.body);
+    bytes_unref(&reply.body);
+    wire_writer_deinit(&text);
+    return reply.status;
 }
 
 static void
@@ -40,14 +108,15 @@ forward(struct admin_call *call)
 {
     bool reads = strcmp(call->operation->method, "GET") == 0;
     json_t *reply;
-    int rc = ask(call->subject.partitions, reads ? REPLICA_READ : REPLICA_WRITE,
-                 json_pack("{s:s,s:O,s:o,s:i,s:b}", "operation", call->operation->name, "args",
-                           call->args, "caller", admin_json_format("%s", call->caller.name), "role",
-                           (int)call->caller.role, "command", call->is_command),
-                 call->deadline_ns, &reply);
+    int rc =
+        ask_member(call->subject.partitions, reads,
+                   json_pack("{s:s,s:O,s:o,s:i,s:b}", "operation", call->operation->name, "args",
+                             call->args, "caller", admin_json_format("%s", call->caller.name),
+                             "role", (int)call->caller.role, "command", call->is_command),
+                   call->deadline_ns, &reply);
     int64_t status = admin_integer(reply, "status");
     json_t *result = json_object_get(reply, "result");
-    if (rc < 0 || status < 200 || status > 599) {
+    if (rc < 0 || !is_http_status(status)) {
         admin_fail_with(call, rc < 0 ? rc : -SKEIN_EUNKNOWN, "");
     } else {
         if (call->operation->run == admin_get_cluster && status == 200)
@@ -76,9 +145,10 @@ admin_send_news(struct skein_admin *admin)
         return;
     admin->peers.news = json_array();
     /* Reports and events that cannot be delivered now are dropped, as between members. */
-    (void)ask(admin->partitions, REPLICA_WRITE, json_pack("{s:o}", "news", news),
-              timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
-              &reply);
+    (void)ask_member(
+        admin->partitions, false, json_pack("{s:o}", "news", news),
+        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
+        &reply);
     json_decref(reply);
 }
 
@@ -117,16 +187,6 @@ admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
 
 /* ---- the member ---- */
 
-struct served {
-    struct skein_admin *admin;
-    json_t *request;
-    struct wire_writer *reply;
-    uint64_t deadline_ns;
-    int rc;
-    bool is_done;
-    struct skein_waitq done;
-};
-
 /* Whether the call must be refused because another node leads. A SKEIN command is not passed on
  * from the member that runs it, so a command such as a change of members must run on the leader. */
 static bool
@@ -161,49 +221,149 @@ run_call(struct admin_call *call, const json_t *request)
     return 0;
 }
 
-static void
-served_main(void *arg)
-{
-    struct served *served = arg;
-    struct admin_call call;
-    admin_call_init(&call, served->admin);
-    call.operation = admin_operation_find(admin_text(served->request, "operation"));
-    call.deadline_ns = served->deadline_ns;
-    served->rc = run_call(&call, served->request);
-    json_t *reply = json_pack("{s:i,s:i,s:O?}", "status", call.status, "error", call.error,
-                              "result", call.json);
-    admin_json_put(served->reply, reply);
-    json_decref(reply);
-    admin_call_deinit(&call);
-    served->is_done = true;
-    skein_wake_all(&served->done);
-}
-
-/* The call runs in a fiber of the management API's scope, so that the API can cancel it and close
- * before the partitions do. */
 int
-admin_serve_data_node(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
-                      uint64_t deadline_ns)
+admin_serve_data_node(void *arg, const struct peer_request *asked, struct wire_writer *reply)
 {
     struct skein_admin *admin = arg;
-    struct served served = {admin, admin_json_parse(request.data, request.count, NULL), reply,
-                            deadline_ns};
-    json_t *news = json_object_get(served.request, "news");
-    skein_waitq_init(&served.done);
-    if (!served.request || admin->closing) {
-        served.rc = served.request ? -SKEIN_ECLOSED : -SKEIN_EPROTO;
-    } else if (news) {
-        for (size_t i = 0; i < json_array_size(news); i++)
-            admin_rebroadcast(admin, from, json_array_get(news, i));
-    } else if (skein_spawn(&admin->scope, "admin-call", served_main, &served, SKEIN_STACK_LARGE) <
-               0) {
-        served.rc = -SKEIN_EBUSY;
-    } else {
-        skein_shield(true);
-        while (!served.is_done)
-            (void)!skein_wait(&served.done, SKEIN_NEVER);
-        skein_shield(false);
+    if (admin->closing)
+        return -ESHUTDOWN;
+    json_t *request = parse(asked->body), *news = json_object_get(request, "news");
+    int rc = 0;
+    for (size_t i = 0; i < json_array_size(news); i++)
+        admin_rebroadcast(admin, asked->from, json_array_get(news, i));
+    if (!news) {
+        struct admin_call call;
+        admin_call_init(&call, admin);
+        call.operation = admin_operation_find(admin_text(request, "operation"));
+        call.deadline_ns = asked->deadline_ns;
+        rc = run_call(&call, request);
+        finish(&call, reply);
     }
-    json_decref(served.request);
-    return served.rc;
+    json_decref(request);
+    return rc;
+}
+
+/* ---- steps on other nodes ---- */
+
+int
+admin_serve_step(void *arg, const struct peer_request *asked, struct wire_writer *reply)
+{
+    struct skein_admin *admin = arg;
+    json_t *request = parse(asked->body);
+    struct admin_call call;
+    admin_call_init(&call, admin);
+    call.operation = admin_operation_find(admin_text(request, "operation"));
+    call.is_forwarded = true;
+    call.deadline_ns = amount_min(call.deadline_ns, asked->deadline_ns);
+    json_object_update(call.args, json_object_get(request, "args"));
+    const unsigned flags = call.operation ? call.operation->flags : 0;
+    if (!(flags & ADMIN_FOR_PEERS) || (!admin->replica && (flags & ADMIN_ON_LEADER)))
+        admin_fail(&call, 409, "unsupported", "node %u does not know this operation", admin->node);
+    else if (admin_accept(&call))
+        call.operation->run(&call);
+    finish(&call, reply);
+    json_decref(request);
+    return 0;
+}
+
+bool
+admin_leads_any(const struct admin_subject *subject, uint32_t node)
+{
+    for (uint32_t i = 0; i < subject->group_count; i++)
+        if (control_figures(admin_subject_group(subject, i)).leader == node)
+            return true;
+    return false;
+}
+
+/* A leader is awaited as long as it leads, because Raft replaces a leader that has failed. */
+static bool
+still_leads(void *subject, uint32_t node)
+{
+    return admin_leads_any(subject, node);
+}
+
+static json_t *
+describe_answer(const struct peer_reply *reply)
+{
+    json_t *body = parse(reply->body), *result = json_object_get(body, "result");
+    int64_t status = admin_integer(body, "status");
+    bool has_not_run = reply->status == -ENOTCONN || reply->status == -ESHUTDOWN ||
+                       reply->status == -SKEIN_EBUSY || reply->status == -SKEIN_EPROTO;
+    json_t *answer = json_pack("{s:i}", "node", (int)reply->node);
+    if (json_is_object(result) && is_http_status(status)) {
+        json_object_set_new(answer, "status", json_integer(status));
+        json_object_set(answer, "result", result);
+    } else {
+        json_object_set_new(answer, "error",
+                            json_string(has_not_run ? "unreachable" : "no_answer"));
+    }
+    json_decref(body);
+    return answer;
+}
+
+json_t *
+admin_ask_all(struct admin_call *call, const struct node_list *nodes, const char *operation,
+              json_t *args, uint64_t deadline_ns)
+{
+    const unsigned flags = admin_operation_find(operation)->flags;
+    struct wire_writer text = {0};
+    skein_assert(flags & ADMIN_FOR_PEERS);
+    put_json(&text, json_pack("{s:s,s:O}", "operation", operation, "args", args));
+    const struct peer_call step = {PEER_OPERATION_STEP,
+                                   bytes_borrow(text.data, text.count),
+                                   deadline_ns,
+                                   .arg = &call->subject,
+                                   .patience = TIMEOUT_ANSWER,
+                                   .is_awaited = flags & ADMIN_ON_LEADER ? still_leads : NULL};
+    struct peer_replies replies =
+        peer_call_all(call->admin->peer_node, nodes->numbers, nodes->count, &step);
+    json_t *answers = json_array();
+    for (uint32_t i = 0; i < replies.count; i++)
+        json_array_append_new(answers, describe_answer(&replies.list[i]));
+    peer_replies_deinit(&replies);
+    wire_writer_deinit(&text);
+    return answers;
+}
+
+void
+admin_take_answer(struct admin_call *call, const json_t *answer)
+{
+    const uint32_t node = (uint32_t)admin_integer(answer, "node");
+    json_t *result = json_object_get(answer, "result");
+    if (result) {
+        int status = (int)admin_integer(answer, "status");
+        admin_reply(call, json_incref(result));
+        call->status = status < 400 ? call->status : status;
+    } else if (strcmp(admin_text(answer, "error"), "unreachable") == 0) {
+        admin_fail(call, 503, "not_leader",
+                   "node %u leads, but is unreachable or runs an older version", node);
+    } else {
+        admin_fail(call, 504, "outcome_unknown", "node %u leads, and has not answered", node);
+    }
+}
+
+void
+admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
+          uint64_t deadline_ns)
+{
+    json_t *answers =
+        admin_ask_all(call, &(struct node_list){1, {node}}, operation, args, deadline_ns);
+    admin_take_answer(call, json_array_get(answers, 0));
+    json_decref(answers);
+}
+
+uint32_t
+admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
+{
+    uint32_t leader;
+    do {
+        leader = control_figures(call->admin->replica).leader;
+        if (leader)
+            admin_ask(call, leader, operation, args, call->deadline_ns);
+        else
+            admin_fail_with(call, -SKEIN_ENOLEADER, "");
+    } while ((admin_failed_as(call, "no_leader") || admin_failed_as(call, "not_leader")) &&
+             skein_deadline_in(2 * PAUSE_NS) < call->deadline_ns &&
+             skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
+    return leader;
 }

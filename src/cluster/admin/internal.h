@@ -13,7 +13,7 @@
 #include "cluster/failure/detector.h"
 #include "cluster/member_list.h"
 #include "cluster/partition/node_list.h"
-#include "core/pending.h"
+#include "peer/call.h"
 #include "net/guard.h"
 #include "net/tls/watch.h"
 #include "skein/fiber.h"
@@ -86,7 +86,6 @@ struct admin_peers {
     json_t *told;
     uint64_t told_ns;
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
-    struct pending_table asks;
     struct skein_list inbox;
     uint32_t inbox_count;
     struct skein_waitq changed;
@@ -109,6 +108,7 @@ struct skein_admin {
     bool owns_root;
     struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without partitions */
+    struct peer_node *peer_node;
     struct skein_shard *shard;
     uint32_t node, group_count; /* group_count: this node's Raft groups, not counting partitions */
     const char *data_dir;
@@ -298,7 +298,7 @@ void admin_follow(struct admin_call *call, admin_send_fn *send, void *arg);
 /* admin_goes_on - whether the call's stream of events is still wanted and allowed. */
 bool admin_goes_on(struct admin_call *call);
 
-/* ---- forward.c; all of these suspend ---- */
+/* ---- forward.c; all but admin_leads_any suspend ---- */
 
 /* admin_dispatch - run the call's operation on this node, or on a member if this is a data node. */
 void admin_dispatch(struct admin_call *call);
@@ -306,11 +306,29 @@ void admin_dispatch(struct admin_call *call);
 void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
 /* admin_send_news - send the reports and events that this data node has queued to a member. */
 void admin_send_news(struct skein_admin *admin);
-root_manage_fn admin_serve_data_node;
+/*
+ * admin_ask_all - run @operation, which must be ADMIN_FOR_PEERS, on each of @nodes, at most once.
+ * Its handler sees is_forwarded there. **Returns** a new array with an object for each node:
+ * {"node", "status", "result"}, or else {"node", "error"}. The error is "unreachable" if the node
+ * has not run the operation, and "no_answer" if that is unknown.
+ */
+json_t *admin_ask_all(struct admin_call *call, const struct node_list *nodes, const char *operation,
+                      json_t *args, uint64_t deadline_ns);
+/* admin_take_answer - make @answer, which a leader gave to admin_ask_all, the result of @call. */
+void admin_take_answer(struct admin_call *call, const json_t *answer);
+/* admin_ask - both of the above, for one leader, which may be this node. */
+void admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
+               uint64_t deadline_ns);
+/* admin_ask_leader - like admin_ask, but on the leader. It waits for a leader until the call's
+ * deadline. **Returns** the node that was asked last. */
+uint32_t admin_ask_leader(struct admin_call *call, const char *operation, json_t *args);
+/* admin_leads_any - whether @node leads a Raft group of the root, as far as this node knows. */
+bool admin_leads_any(const struct admin_subject *subject, uint32_t node);
+peer_service_fn admin_serve_data_node, admin_serve_step;
 
 /* ---- peers.c ---- */
 
-control_side_handler admin_on_peer_message;
+peer_service_fn admin_on_peer_message;
 void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
@@ -328,14 +346,6 @@ void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report)
  * or if @fresh is set and the report is out of date.
  */
 json_t *admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh);
-/* admin_ask - run @operation on @node, which may be this one, and make its result that of @call. */
-void admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
-               uint64_t deadline_ns);
-/* admin_leads_any - whether @node leads a Raft group of the root, as far as this node knows. */
-bool admin_leads_any(const struct admin_subject *subject, uint32_t node);
-/* admin_ask_leader - like admin_ask, but on the leader. It waits for a leader until the call's
- * deadline. **Returns** the node that was asked last. */
-uint32_t admin_ask_leader(struct admin_call *call, const char *operation, json_t *args);
 
 /* ---- watch.c, report.c, status.c ---- */
 

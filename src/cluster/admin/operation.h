@@ -45,8 +45,9 @@ struct admin_param {
 };
 
 enum admin_flag {
-    ADMIN_ON_LEADER = 1,   /* a member may ask another to run it; the handler does not suspend */
-    ADMIN_TAKES_BYTES = 2, /* the request's body is a value */
+    ADMIN_FOR_PEERS = 65536, /* a node may ask others to run it, with admin_ask_all */
+    ADMIN_ON_LEADER = 1,     /* the node that it is passed to must lead */
+    ADMIN_TAKES_BYTES = 2,   /* the request's body is a value */
     ADMIN_GIVES_BYTES = 4,
     ADMIN_GIVES_TEXT = 8,
     ADMIN_FOLLOWS = 16,     /* can also be an endless stream of events */

@@ -51,13 +51,15 @@
     {"last", ADMIN_INTEGER, false, "Without a cursor, begin with this many past events: " \
      "by default 100, and 0 in a stream.", 0, 1000}
 
+#define FOR_LEADER (ADMIN_FOR_PEERS | ADMIN_ON_LEADER)
+
 const struct admin_operation admin_operations[] = {
     {"get-cluster", "GET", V1 "/cluster", OBSERVER, 200, "Cluster", admin_get_cluster,
      "Show the nodes, the leader, the partitions and what is wrong."},
     {"get-history", "GET", V1 "/cluster/history", OBSERVER, 200, "History", admin_get_history,
      "Show throughput and latency for each second of the last five minutes."},
     {"list-members", "GET", V1 "/members", OBSERVER, 200, "Members", admin_list_members,
-     "List the members as the leader sees them, and the last change.", ADMIN_ON_LEADER,
+     "List the members as the leader sees them, and the last change.", FOR_LEADER,
      .syntax = {"MEMBERS"}},
     {"add-member", "POST", V1 "/members", MANAGER, 202, "Change", admin_add_member,
      "Add a node, which becomes a voter once it has caught up.", 0,
@@ -87,14 +89,14 @@ const struct admin_operation admin_operations[] = {
      {NODE(true, "The node.")},
      .syntax = {"RELEASE-STOP <node>"}},
     {"change-members", "POST", V1 "/member-changes", MANAGER, 202, "Change", admin_change_members,
-     "Change several members at once, as the same actions of skein cluster do.", ADMIN_ON_LEADER,
+     "Change several members at once, as the same actions of skein cluster do.", FOR_LEADER,
      {{"action", ADMIN_CHOICE, true, "The action, as in skein cluster.",
        .choices = "add learner remove promote demote replace set"},
       {"nodes", ADMIN_TEXT, true, "Numbers, with addresses for new nodes: 2,4=db-4:7101.", 1,
        4096}, FORCE},
      .syntax = {"ADD|LEARNER|REMOVE|PROMOTE|DEMOTE|REPLACE|SET [FORCE] <peer>..."}},
     {"invite", "POST", V1 "/invitations", MANAGER, 201, "Ticket", admin_invite,
-     "Make a ticket with which one new node can join.", ADMIN_ON_LEADER,
+     "Make a ticket with which one new node can join.", FOR_LEADER,
      {{"node", ADMIN_TEXT, false,
       "The new node's number, or NUMBER=HOST:PORT; the next free one by default.",
        1, 256},
@@ -104,11 +106,11 @@ const struct admin_operation admin_operations[] = {
        "INVITE takes <seconds> [LEARNER] [<node>]"}},
     {"transfer-leader", "POST", V1 "/leader/transfer", MANAGER, 202, "Transfer",
        admin_transfer_leader,
-     "Make a node the leader of every Raft group in which it votes.", ADMIN_ON_LEADER,
+     "Make a node the leader of every Raft group in which it votes.", FOR_LEADER,
      {NODE(true, "The new leader.")},
      .syntax = {"TRANSFER <peer>", "TRANSFER takes the number of one node, or nothing"}},
     {"step-down", "POST", V1 "/leader/step-down", MANAGER, 202, "Transfer", admin_step_down,
-     "Move leadership off a node.", ADMIN_ON_LEADER, {NODE(false,
+     "Move leadership off a node.", FOR_LEADER, {NODE(false,
        "The node; the leader by default.")},
      .syntax = {"TRANSFER"}},
 

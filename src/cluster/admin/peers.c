@@ -1,23 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Messages between the management layers of the members. Each is a JSON object:
+ * The news between the management layers of the members (PEER_NEWS). Each is a JSON object:
  *
  *   {"report": {...}}                           a node's figures, once a second unless it is quiet
  *   {"event": {...}}                            something that only its sender can observe
  *   {"relayed": {"node": N, "message": {...}}}  one of these two, from a data node
  *   {"audit": {...}}                            a record of a witness, for the leader to replicate
- *   {"ask": ID, "operation": NAME, "args": {}}  a call that its sender has authorized
- *   {"answer": ID, "status": N, "result": {}}
  */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/transport/ask.h"
 #include "peer/conn/link_relay.h"
 #include "replica/membership/member_change.h"
 #include "peer/liveness/peer_table.h"
 #include "replica/replica.h"
 
 #define INBOX_COUNT_MAX 1024
-#define PAUSE_NS (50 * MS_NS)
 /* If a member's keep-alive interval exceeds a second, it repeats an unchanged report only once
  * every REPEAT_KEEP_ALIVES intervals. That is enough, because its status messages already show that
  * it is up, and the repetition only updates figures that drift, such as its memory use. */
@@ -30,13 +26,6 @@ struct message {
     struct bytes text;
 };
 
-struct ask {
-    struct skein_admin *admin;
-    uint32_t node;
-    const char *operation;
-    json_t *args, *answer;
-};
-
 static bool
 send_to(struct skein_admin *admin, uint32_t node, json_t *message)
 {
@@ -44,7 +33,7 @@ send_to(struct skein_admin *admin, uint32_t node, json_t *message)
     skein_assert(node <= UINT16_MAX);
     admin_json_put(&text, message);
     json_decref(message);
-    bool sent = control_side_send(admin->replica, node, text.data, text.count);
+    bool sent = peer_tell(admin->peer_node, node, PEER_NEWS, bytes_borrow(text.data, text.count));
     wire_writer_deinit(&text);
     return sent;
 }
@@ -65,7 +54,7 @@ admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value)
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t node = member_list_at(&members, i)->node;
         if (node != admin->node)
-            (void)!control_side_send(admin->replica, node, text.data, text.count);
+            (void)peer_tell(admin->peer_node, node, PEER_NEWS, bytes_borrow(text.data, text.count));
     }
     wire_writer_deinit(&text);
 }
@@ -222,114 +211,6 @@ admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
     return NULL;
 }
 
-/* ---- calls ---- */
-
-/* Runs an operation on this node, for a peer or for the node itself. */
-static json_t *
-answer(struct skein_admin *admin, const char *operation, json_t *args)
-{
-    struct admin_call call;
-    admin_call_init(&call, admin);
-    call.operation = admin_operation_find(operation);
-    call.is_forwarded = true;
-    json_object_update(call.args, args);
-    if (!call.operation || !(call.operation->flags & ADMIN_ON_LEADER))
-        admin_fail(&call, 409, "unsupported", "node %u does not know this operation", admin->node);
-    else if (admin_accept(&call))
-        call.operation->run(&call);
-    json_t *result = json_pack("{s:i,s:O?}", "status", call.status, "result", call.json);
-    admin_call_deinit(&call);
-    return result;
-}
-
-bool
-admin_leads_any(const struct admin_subject *subject, uint32_t node)
-{
-    for (uint32_t i = 0; i < subject->group_count; i++)
-        if (control_figures(admin_subject_group(subject, i)).leader == node)
-            return true;
-    return false;
-}
-
-static bool
-send_call(void *arg, uint32_t node, uint64_t id)
-{
-    const struct ask *ask = arg;
-    return send_to(ask->admin, node,
-                   json_pack("{s:I,s:s,s:O}", "ask", (json_int_t)id, "operation", ask->operation,
-                             "args", ask->args));
-}
-
-static bool
-path_to(void *arg, uint32_t node, struct peer_path *out_path)
-{
-    return replica_peer_path(((const struct ask *)arg)->admin->replica, node, out_path);
-}
-
-/* Keep waiting for a node as long as it leads, because Raft replaces a leader that has failed. */
-static uint64_t
-excuse_leader(void *arg)
-{
-    const struct ask *ask = arg;
-    const struct admin_subject subject = admin_subject_of(ask->admin);
-    return admin_leads_any(&subject, ask->node) ? skein_deadline_in(PAUSE_NS) : 0;
-}
-
-/* Sends the call once, and waits for its answer. **Returns** false if it could not be sent. */
-static bool
-ask_peer(struct ask *ask, uint64_t deadline_ns)
-{
-    uint32_t node = ask->node;
-    struct ask_once question = {.nodes = &node,
-                                .count = 1,
-                                .patience = TIMEOUT_ANSWER,
-                                .arg = ask,
-                                .send = send_call,
-                                .path_to = path_to,
-                                .excuse = excuse_leader};
-    return ask_once(&ask->admin->peers.asks, &question, deadline_ns) != 0 || ask->answer;
-}
-
-void
-admin_ask(struct admin_call *call, uint32_t node, const char *operation, json_t *args,
-          uint64_t deadline_ns)
-{
-    struct skein_admin *admin = call->admin;
-    struct ask ask = {admin, node, operation, args};
-    if (node == admin->node) {
-        ask.answer = answer(admin, operation, args);
-    } else if (!ask_peer(&ask, deadline_ns)) {
-        admin_fail(call, 503, "not_leader",
-                   "node %u leads, but is unreachable or runs an older version", node);
-        return;
-    }
-    json_t *result = json_object_get(ask.answer, "result");
-    int64_t status = admin_integer(ask.answer, "status");
-    if (json_is_object(result) && status >= 200 && status <= 599) {
-        admin_reply(call, json_incref(result));
-        call->status = status < 400 ? call->status : (int)status;
-    } else {
-        admin_fail(call, 504, "outcome_unknown", "node %u leads, and has not answered", node);
-    }
-    json_decref(ask.answer);
-}
-
-uint32_t
-admin_ask_leader(struct admin_call *call, const char *operation, json_t *args)
-{
-    uint32_t leader;
-    do {
-        leader = control_figures(call->admin->replica).leader;
-        if (leader)
-            admin_ask(call, leader, operation, args, call->deadline_ns);
-        else
-            admin_fail_with(call, -SKEIN_ENOLEADER, "");
-    } while ((admin_failed_as(call, "no_leader") || admin_failed_as(call, "not_leader")) &&
-             skein_deadline_in(2 * PAUSE_NS) < call->deadline_ns &&
-             skein_sleep(skein_deadline_in(PAUSE_NS)) == 0);
-    return leader;
-}
-
 /* ---- receiving ---- */
 
 /* Whether @event is an election in a partition of which this node has a replica. The caller drops
@@ -368,15 +249,6 @@ admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message)
 }
 
 static void
-take_answer(struct skein_admin *admin, uint32_t from, json_t *message)
-{
-    uint64_t id = (uint64_t)admin_integer_or(message, "answer", -1);
-    struct ask *ask = ask_once_on_answer(&admin->peers.asks, id, from);
-    if (ask)
-        ask->answer = json_incref(message);
-}
-
-static void
 take(struct skein_admin *admin, uint32_t from, json_t *message)
 {
     json_t *relayed = json_object_get(message, "relayed");
@@ -386,30 +258,26 @@ take(struct skein_admin *admin, uint32_t from, json_t *message)
                   json_object_get(relayed, "message"));
     } else if (json_is_object(json_object_get(json_object_get(message, "audit"), "data"))) {
         admin_audit_enqueue(admin, json_incref(json_object_get(message, "audit")));
-    } else if (json_object_get(message, "ask")) {
-        json_t *reply =
-            answer(admin, admin_text(message, "operation"), json_object_get(message, "args"));
-        json_object_set(reply, "answer", json_object_get(message, "ask"));
-        send_to(admin, from, reply);
     }
-    take_answer(admin, from, message);
 }
 
 /*
  * The message is parsed in a separate fiber, which has a large enough stack and delays no
  * heartbeat.
  */
-void
-admin_on_peer_message(void *owner, uint32_t from, struct bytes text)
+int
+admin_on_peer_message(void *admin, const struct peer_request *request, struct wire_writer *unused)
 {
-    struct admin_peers *peers = &((struct skein_admin *)owner)->peers;
+    struct admin_peers *peers = &((struct skein_admin *)admin)->peers;
     if (peers->inbox_count >= INBOX_COUNT_MAX)
-        return;
+        return -SKEIN_EBUSY;
     struct message *message = mem_alloc(sizeof(*message));
-    *message = (struct message){.from = from, .text = bytes_copy(text.data, text.count)};
+    *message = (struct message){.from = request->from,
+                                .text = bytes_copy(request->body.data, request->body.count)};
     list_push_back(&peers->inbox, &message->link);
     peers->inbox_count++;
     skein_wake_all(&peers->changed);
+    return 0;
 }
 
 static void
@@ -441,7 +309,7 @@ admin_peers_deinit(struct admin_peers *peers)
 {
     for (struct skein_list *link; (link = list_pop_front(&peers->inbox)); peers->inbox_count--)
         free_message(LIST_ENTRY(link, struct message, link));
-    skein_assert(peers->inbox_count == 0 && pending_is_empty(&peers->asks));
+    skein_assert(peers->inbox_count == 0);
     for (size_t i = 0; i < BASE_COUNT_OF(peers->reports); i++)
         json_decref(peers->reports[i].value);
     json_decref(peers->told);

@@ -154,7 +154,8 @@ root_access_key_role(const struct root_access *root, const struct skein_public_k
 
 /* ---- a data node's requests ---- */
 
-/* Asks @node, or any member if that is 0. */
+/* Asks @node, or any member if that is 0. A REPLICA_WRITE is not repeated once it may have arrived.
+ * **Ownership**: frees @request; bytes_unref @out_reply. */
 static int
 ask_node(struct partition_shard *shard, uint32_t node, enum replica_kind kind,
          struct wire_writer *request, uint64_t deadline_ns, struct bytes *out_reply)
@@ -168,13 +169,6 @@ ask_node(struct partition_shard *shard, uint32_t node, enum replica_kind kind,
     wire_writer_deinit(request);
     *out_reply = call.call.reply;
     return call.call.status;
-}
-
-int
-root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
-         uint64_t deadline_ns, struct bytes *out_reply)
-{
-    return ask_node(shard, 0, kind, request, deadline_ns, out_reply);
 }
 
 int
@@ -278,7 +272,7 @@ root_access_update(struct root_access *root, const struct registry_update *updat
         wire_writer_deinit(&request);
         return -SKEIN_ETOOBIG;
     }
-    int rc = root_ask(root->partitions, REPLICA_WRITE, &request, deadline_ns, &reply);
+    int rc = ask_node(root->partitions, 0, REPLICA_WRITE, &request, deadline_ns, &reply);
     bytes_unref(&reply);
     return rc;
 }
@@ -306,7 +300,7 @@ root_access_snapshot(struct root_access *root, uint64_t deadline_ns, struct tabl
     if (root->replica)
         return snapshot_here(root->replica, deadline_ns, out_registry, out_cluster_id);
     wire_put_u8(&request, ROOT_SNAPSHOT);
-    int rc = root_ask(root->partitions, REPLICA_READ, &request, deadline_ns, &reply);
+    int rc = ask_node(root->partitions, 0, REPLICA_READ, &request, deadline_ns, &reply);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     const uint8_t *id = wire_get_raw(&in, CLUSTER_ID_BYTES);
     if (rc == 0 && id && (*out_registry = import(bytes_borrow(in.at, wire_left(&in)))))
@@ -389,8 +383,6 @@ root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_wr
     struct wire_reader in = wire_reader_of(request.data, request.count);
     uint8_t service = wire_get_u8(&in);
     struct bytes rest = bytes_borrow(in.at, wire_left(&in));
-    if (service == ROOT_RULES)
-        return root_serve_rules(root, &in, reply);
     if (!root->replica)
         return -SKEIN_EPROTO;
     if (service == ROOT_RECORDS)
@@ -399,7 +391,5 @@ root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_wr
         return serve_update(root, rest, deadline_ns);
     if (service == ROOT_SNAPSHOT)
         return serve_snapshot(root->replica, reply, deadline_ns);
-    return service == ROOT_MANAGE && root->manage
-               ? root->manage(root->manage_arg, from, rest, reply, deadline_ns)
-               : -SKEIN_EPROTO;
+    return -SKEIN_EPROTO;
 }

@@ -25,11 +25,10 @@ struct partition_shard;
 
 /* The first byte of a request to the root. */
 enum root_service {
-    ROOT_RECORDS,  /* u64 version | u8 waits; the reply: u64 version | u64 log time | any records */
-    ROOT_UPDATE,   /* a registry update */
-    ROOT_MANAGE,   /* for the member's management API (forward.c) */
-    ROOT_SNAPSHOT, /* the reply: the cluster's id | the whole registry */
-    ROOT_RULES     /* as ASK_RULES, to any node (root_follow.c) */
+    ROOT_RECORDS, /* u64 version | u8 waits; the reply: u64 version | u64 log time | any records */
+    ROOT_UPDATE,  /* a registry update */
+    ROOT_SNAPSHOT = 3, /* the reply: the cluster's id | the whole registry */
+    ROOT_RULES         /* to any node, as PEER_RULES (root_follow.c) */
 };
 
 /* What a node's own flags say about its clients. The values are sent between nodes. */
@@ -46,16 +45,10 @@ enum root_trust {
     ROOT_FRESH  /* they are about as new as any data that it can reach */
 };
 
-/* Answers the ROOT_MANAGE of node @from. Suspends. **Returns** the status of the request. */
-typedef int root_manage_fn(void *arg, uint32_t from, struct bytes request,
-                           struct wire_writer *reply, uint64_t deadline_ns);
-
 struct root_access {
     struct replica *replica;            /* group 0; NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct history_keeper *history;     /* the node's; may be NULL */
-    root_manage_fn *manage;             /* NULL unless the management API is open */
-    void *manage_arg;
     uint16_t swap_edition; /* the first state machine edition that allows REGISTRY_SWAP */
 
     enum root_guard guard; /* set by the service before it serves a client */
@@ -136,14 +129,11 @@ int root_access_update(struct root_access *root, const struct registry_update *u
 int root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
                          struct table **out_registry,
                          uint8_t out_cluster_id[CLUSTER_ID_BYTES]) SKEIN_MUST_CHECK;
-/* root_ask - send @request to a member, if possible the leader. A REPLICA_WRITE is not repeated
- * once it may have arrived. **Ownership**: frees @request; bytes_unref @out_reply. **Returns** as
- * partition_call_all. */
-int root_ask(struct partition_shard *shard, enum replica_kind kind, struct wire_writer *request,
-             uint64_t deadline_ns, struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* root_access_serve - the member's side of root_ask, for partition_options.serve_root. */
-root_manage_fn root_access_serve;
+/* root_access_serve - the member's side of a data node's requests, for
+ * partition_options.serve_root. */
+int root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
+                      uint64_t deadline_ns);
 
 /* ---- between root.c, root_follow.c and root_file.c ---- */
 
@@ -159,9 +149,8 @@ void root_confirm(struct root_access *root, uint64_t at_ns);
 /* root_catch_up - control_catch_up, which also confirms the view. */
 int root_catch_up(struct root_access *root, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* root_fetch - get the current records from a member. With @waits it holds its reply for a second,
- * unless they change. **Returns** as root_ask. */
+ * unless they change. **Returns** as partition_call_all. */
 int root_fetch(struct root_access *root, bool waits, uint64_t deadline_ns) SKEIN_MUST_CHECK;
-int root_serve_rules(struct root_access *root, struct wire_reader *in, struct wire_writer *reply);
 /* root_file_read - the records that the node in @dir has saved, for registry_import.
  * **Returns** as smallfile_read. */
 int root_file_read(const char *dir, struct bytes *out_records, char out_why[512]) SKEIN_MUST_CHECK;

@@ -13,7 +13,7 @@
  *    evidence that the cluster is open.
  * 4. The leader makes the cluster require logins once every voter's flags do.
  *
- * The request of ASK_RULES:  u8 ROOT_RULES | u64 the asking node's version
+ * The request of PEER_RULES:  u8 ROOT_RULES | u64 the asking node's version
  * The reply:  u8 enum root_guard | u8 has records | u64 ns since they were confirmed, or NEVER |
  *             u64 their version | the records, if that version is higher
  */
@@ -21,8 +21,10 @@
 #include "base/units.h"
 #include "cluster/admin/root.h"
 #include "cluster/member_list.h"
+#include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
 #include "replica/inspect.h"
@@ -101,12 +103,15 @@ root_access_await(struct root_access *root, enum root_trust trust, uint64_t dead
 
 /* ---- asking the other nodes ---- */
 
-int
-root_serve_rules(struct root_access *root, struct wire_reader *in, struct wire_writer *reply)
+static int
+serve_rules(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    uint64_t known = wire_get_u64(in), version = root_registry_version(root);
+    struct root_access *root = arg;
+    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
+    uint8_t tag = wire_get_u8(&in);
+    uint64_t known = wire_get_u64(&in), version = root_registry_version(root);
     struct table *registry = root_access_view(root).registry;
-    if (!wire_done(in))
+    if (!wire_done(&in) || tag != ROOT_RULES)
         return -SKEIN_EPROTO;
     if (!root->is_known && registry != root->copy) /* it may be half replayed */
         registry = NULL;
@@ -119,13 +124,15 @@ root_serve_rules(struct root_access *root, struct wire_reader *in, struct wire_w
     return 0;
 }
 
-static struct ask_replies
+static struct peer_replies
 ask_for_rules(struct root_access *root, const struct node_list *nodes, uint64_t known)
 {
     uint8_t request[1 + sizeof known] = {ROOT_RULES};
     wire_store(request + 1, known, sizeof known);
-    return ask_all(root->partitions, nodes, ASK_RULES, bytes_borrow(request, sizeof request),
-                   skein_deadline_in(wait_ns(root, TIMEOUT_BARRIER)));
+    const struct peer_call call = {PEER_RULES, bytes_borrow(request, sizeof request),
+                                   skein_deadline_in(wait_ns(root, TIMEOUT_BARRIER))};
+    return peer_call_all(partition_peer_node(root->partitions), nodes->numbers, nodes->count,
+                         &call);
 }
 
 /* Takes another node's records if they are newer. Returns when that node confirmed its records, or
@@ -150,13 +157,13 @@ take_rules(struct root_access *root, struct bytes reply, uint64_t known, uint64_
 
 /* Whether the nodes that have answered, which include this node, could commit in any partition. */
 static bool
-could_serve(const struct partition_map *map, const struct ask_replies *replies)
+could_serve(const struct partition_map *map, const struct peer_replies *replies)
 {
     for (uint32_t i = 0; map && i < map->count; i++) {
         const struct partition *partition = partition_at(map, i);
         uint32_t voter_count = 0, answer_count = 0;
         for (uint32_t k = 0; k < partition->holder_count; k++) {
-            const struct ask_reply *reply = ask_replies_find(replies, partition->holders[k].node);
+            const struct peer_reply *reply = peer_replies_find(replies, partition->holders[k].node);
             bool has_answered = reply && reply->status == 0;
             voter_count += partition->holders[k].role == PARTITION_VOTER;
             answer_count += has_answered;
@@ -168,7 +175,7 @@ could_serve(const struct partition_map *map, const struct ask_replies *replies)
 }
 
 static void
-serve_without_root(struct root_access *root, const struct ask_replies *replies, uint64_t sent_ns)
+serve_without_root(struct root_access *root, const struct peer_replies *replies, uint64_t sent_ns)
 {
     if (root->serves_anybody || !access_has_rules(root_access_view(root))) {
         if (root->is_known)
@@ -177,7 +184,7 @@ serve_without_root(struct root_access *root, const struct ask_replies *replies, 
     }
     root->serving_until_ns = sent_ns + wait_ns(root, TIMEOUT_OPERATION);
     for (uint32_t i = 0; i < replies->count; i++) {
-        const struct ask_reply *reply = &replies->list[i];
+        const struct peer_reply *reply = &replies->list[i];
         bool has_own_users =
             reply->status == 0 && reply->body.count > 0 && reply->body.data[0] != ROOT_UNGUARDED;
         if (has_own_users)
@@ -191,7 +198,7 @@ ask_others(struct root_access *root)
     struct node_list nodes = {0};
     uint64_t sent_ns = skein_now_ns(), known = root_registry_version(root), confirmed_ns = 0;
     node_list_add_cluster(&nodes, root->replica, partition_shard_map(root->partitions), 0);
-    struct ask_replies replies = ask_for_rules(root, &nodes, known);
+    struct peer_replies replies = ask_for_rules(root, &nodes, known);
     for (uint32_t i = 0; i < replies.count; i++) {
         if (replies.list[i].status == 0)
             confirmed_ns =
@@ -201,7 +208,7 @@ ask_others(struct root_access *root)
         root_confirm(root, confirmed_ns);
     if (could_serve(partition_shard_map(root->partitions), &replies))
         serve_without_root(root, &replies, sent_ns);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
 }
 
 /* Whether a node that cannot confirm its records has all that its disk can tell. A node that has
@@ -259,13 +266,13 @@ poll_voters(struct root_access *root)
         if (member->roles & RAFT_VOTER && !(member->roles & RAFT_WITNESS))
             node_list_add(&voters, member->node);
     }
-    struct ask_replies replies = ask_for_rules(root, &voters, UINT64_MAX);
+    struct peer_replies replies = ask_for_rules(root, &voters, UINT64_MAX);
     for (uint32_t i = 0; i < replies.count; i++) {
         struct bytes body = replies.list[i].body;
         if (body.count > 0 && body.data[0] <= ROOT_OPEN)
             counts[body.data[0]]++;
     }
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     if (counts[ROOT_UNGUARDED] > 0)
         return ROOT_UNGUARDED;
     bool agree =
@@ -399,12 +406,16 @@ void
 root_access_connect(struct root_access *root, struct partition_shard *partitions)
 {
     root->partitions = partitions;
+    peer_serve(partition_peer_node(partitions), PEER_RULES, serve_rules, root, &root->scope);
     skein_wake_all(&root->changed);
 }
 
 void
 root_access_stop(struct root_access *root)
 {
+    /* A second stop follows that of the partitions. */
+    if (root->partitions && !root->scope.cancelled)
+        peer_withdraw(partition_peer_node(root->partitions), PEER_RULES);
     skein_scope_cancel(&root->scope);
     skein_scope_join(&root->scope);
 }

@@ -3,8 +3,8 @@
 
 #include "cluster/admin/root.h"
 #include "cluster/partition/node.h"
+#include "cluster/partition/node_list.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
 #include "cluster/partition/transport/router.h"
 #include "peer/liveness/peer_table.h"
 #include "skein/shard.h"
@@ -17,16 +17,15 @@ count_contacts(const struct root_access *root)
     if (!root->partitions)
         return count;
     const struct partition_map *map = partition_shard_map(root->partitions);
+    const struct partition_options *options = partition_shard_options(root->partitions);
     struct node_list nodes = {0};
     for (uint32_t i = 0; map && i < map->count; i++)
         count += partition_has_live_leader(root->partitions, partition_at(map, i)->id);
     node_list_add_cluster(&nodes, root->replica, map, 0);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        if (node_list_at(&nodes, i) == partition_shard_options(root->partitions)->replica.node)
+        if (node_list_at(&nodes, i) == options->replica.node)
             continue;
-        const struct peer_path path =
-            partition_peer_path(root->partitions, node_list_at(&nodes, i));
-        count += !peer_table_is_silent(path.table, path.node);
+        count += !peer_table_is_silent(link_peer_table(options->link), node_list_at(&nodes, i));
     }
     return count;
 }

@@ -640,6 +640,8 @@ history_keeper_start(struct history_keeper *keeper, struct replica *root,
     keeper->host = host;
     account_on_tight(keeper->account, give_way, keeper);
     keeper->started_ns = skein_now_ns();
+    peer_serve(keeper->replica->link->node, PEER_HISTORY, history_keeper_serve, keeper,
+               &keeper->scope);
     (void)!skein_metrics_add(skein_shard_metrics(), keeper, &metric, 1, NULL, 0);
     return skein_spawn(&keeper->scope, "history-keeper", keeper_main, keeper, SKEIN_STACK_LARGE);
 }
@@ -650,6 +652,7 @@ history_keeper_stop(struct history_keeper *keeper)
     if (!keeper || !keeper->host)
         return;
     keeper->folder.is_closing = true;
+    peer_withdraw(keeper->replica->link->node, PEER_HISTORY);
     skein_scope_cancel(&keeper->scope);
     skein_scope_join(&keeper->scope);
     keeper_close_streams(keeper);

@@ -73,13 +73,9 @@ struct history_standing {
 struct history_standing history_keeper_standing(const struct history_keeper *keeper);
 
 /* history_keeper_call - pass @request to the node that it names, or to all (serve.c). Suspends.
- * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; as partition_call_all. */
+ * **Returns** 0; -SKEIN_ENOTFOUND if the file is gone; -SKEIN_ENOLEADER if the node does not
+ * answer; another status of peer_call. */
 int history_keeper_call(struct history_keeper *keeper, const struct history_request *request,
                         struct wire_writer *reply) SKEIN_MUST_CHECK;
-/*
- * history_keeper_serve - answer another node's request. It is the callback for
- * partition_options.serve_history.
- */
-int history_keeper_serve(void *keeper, struct bytes request, struct wire_writer *reply);
 
 #endif

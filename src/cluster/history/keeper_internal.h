@@ -4,6 +4,7 @@
 
 #include "base/units.h"
 #include "cluster/history/keeper.h"
+#include "peer/call.h"
 #include "cluster/history/retention.h"
 #include "cluster/partition/node.h"
 #include "disk/account.h"
@@ -89,5 +90,8 @@ int keeper_read_stream(struct history_keeper *keeper, const struct history_name 
                        uint64_t offset, struct wire_writer *reply) SKEIN_MUST_CHECK;
 /* keeper_close_streams - close the abandoned streams, or all streams if the folder is closing. */
 void keeper_close_streams(struct history_keeper *keeper);
+
+/* history_keeper_serve - answer PEER_HISTORY (serve.c). */
+peer_service_fn history_keeper_serve;
 
 #endif

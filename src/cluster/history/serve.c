@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ASK_HISTORY, which carries the requests of request.h between nodes.
+ * PEER_HISTORY, which carries the requests of request.h between nodes.
  *
  *   request: u8 action | u32 partition | u64 offset | u64 number | file
  *   reply:   u16 error | the action's reply
@@ -12,7 +12,8 @@
 #include "base/audit_act.h"
 #include "cluster/history/keeper_internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
@@ -255,18 +256,16 @@ run(struct history_keeper *keeper, const struct history_request *request, struct
                   : list(keeper, has_watermark ? HISTORY_LIST_WATERMARKS : HISTORY_LIST, reply);
 }
 
-/* The error is sent inside the reply, because a failure of the call itself would make the caller
- * try again. */
+/* The error is sent inside the reply, so that it is not mistaken for a failure of the call. */
 int
-history_keeper_serve(void *keeper, struct bytes data, struct wire_writer *reply)
+history_keeper_serve(void *keeper, const struct peer_request *asked, struct wire_writer *reply)
 {
-    struct wire_reader in = wire_reader_of(data.data, data.count);
+    struct wire_reader in = wire_reader_of(asked->body.data, asked->body.count);
     uint8_t action = wire_get_u8(&in);
     struct history_request request = {.partition = wire_get_u32(&in)};
     request.offset = wire_get_u64(&in);
     request.number = wire_get_u64(&in);
-    if (!keeper || in.failed || action >= HISTORY_ACTION_END ||
-        wire_left(&in) >= sizeof request.file)
+    if (in.failed || action >= HISTORY_ACTION_END || wire_left(&in) >= sizeof request.file)
         return -SKEIN_EPROTO;
     request.action = (enum history_action)action;
     memcpy(request.file, in.at, wire_left(&in));
@@ -335,11 +334,12 @@ call_main(void *arg)
     wire_put_u64(&out, request->offset);
     wire_put_u64(&out, request->number);
     wire_put_raw(&out, request->file, strlen(request->file));
-    const struct ask_reply remote =
-        ask_one(shard, call->node, ASK_HISTORY, bytes_borrow(out.data, out.count),
-                skein_deadline_in(patience_ns(call)));
+    const struct peer_reply remote =
+        peer_call(partition_peer_node(shard), call->node,
+                  &(struct peer_call){PEER_HISTORY, bytes_borrow(out.data, out.count),
+                                      skein_deadline_in(patience_ns(call))});
     struct bytes reply = remote.body;
-    call->status = remote.status;
+    call->status = remote.status == -SKEIN_ETIMEDOUT ? -SKEIN_ENOLEADER : remote.status;
     if (call->status == 0)
         call->status = reply.count < 2 ? -SKEIN_EPROTO : -(int)wire_load(reply.data, 2);
     if (call->status == 0)
@@ -370,8 +370,9 @@ await_calls(const struct call *calls, size_t count)
 }
 
 /*
- * Sends @request to all nodes, and merges their answers. Unlike ask_all, it gives each node its own
- * deadline, so that a silent node gets a short timeout even when the action needs a long one.
+ * Sends @request to all nodes, and merges their answers. Unlike peer_call_all, it gives each node
+ * its own deadline, so that a silent node gets a short timeout even when the action needs a long
+ * one.
  */
 static int
 call_all(struct history_keeper *keeper, const struct history_request *request,

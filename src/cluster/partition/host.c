@@ -334,6 +334,20 @@ open_folder(struct partition_host *host, char out_why[512])
     return rc;
 }
 
+struct peer_node *
+partition_peer_node(const struct partition_shard *shard)
+{
+    return shard->host->options.link->node;
+}
+
+static const struct {
+    enum peer_service service;
+    peer_service_fn *handler;
+} services[] = {{PEER_REPLICAS, local_report_serve},   {PEER_DIGEST, verify_serve},
+                {PEER_PRESENCE, local_presence_serve}, {PEER_ROOM, measure_serve},
+                {PEER_HALTED, halted_serve},           {PEER_HALTED_WRITES, halted_serve},
+                {PEER_HALTED_RETRY, halted_serve}};
+
 static int
 start(struct partition_host *host, char out_why[512])
 {
@@ -345,6 +359,9 @@ start(struct partition_host *host, char out_why[512])
     if (rc < 0)
         return rc;
     host->link_handler.admit = refuse;
+    for (size_t i = 0; i < BASE_COUNT_OF(services); i++)
+        peer_serve(link->node, services[i].service, services[i].handler, host,
+                   &host->shards[0]->serving);
     link->node->accepts_shards = true;
     if (!host->options.root && (rc = link->ops->start(link, &host->link_handler)) < 0) {
         snprintf(out_why, 512, "cannot listen for peers on port %u: %s", link->listen_port,
@@ -531,6 +548,8 @@ partition_host_stop(struct partition_host *host, uint64_t deadline_ns)
     skein_assert(host->agent.live_count == 0 && !host->is_updating);
     if (root)
         fence_watch(root, NULL, NULL);
+    for (size_t i = 0; i < BASE_COUNT_OF(services); i++)
+        peer_withdraw(host->options.link->node, services[i].service);
     partition_on_all(begin_stop, &(struct stop){host, deadline_ns});
     for (size_t phase = 0; phase < BASE_COUNT_OF(phases); phase++) {
         if (phases[phase] == stop_mesh)

@@ -16,16 +16,18 @@
 #include "replica/fence.h"
 #include "replica/order.h"
 #include "core/pending.h"
+#include "peer/call.h"
 #include "core/trace/trace.h"
 #include "peer/transport/link_tcp.h"
 #include "skein/call.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
-/* The pseudo-partition of a node's own services (transport/ask.h). */
-#define PARTITION_ASK (UINT32_MAX - 1)
 #define PARTITION_REPLICA_BUCKETS 256u
 #define PARTITION_HINT_COUNT 1024u
+
+/* The services of a node with partitions. Their argument is its partition_host. */
+peer_service_fn local_report_serve, verify_serve, local_presence_serve, measure_serve, halted_serve;
 
 /* The evidence that a replica has caught up (local_report.c). */
 struct currency {

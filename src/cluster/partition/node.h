@@ -22,6 +22,7 @@
 
 struct detector;
 struct history_chain;
+struct peer_node;
 struct partition_host;  /* the node */
 struct partition_shard; /* its part on one shard */
 
@@ -82,8 +83,6 @@ struct partition_hooks {
      * or the call's status. -SKEIN_ENOTLEADER makes the caller try the leader. */
     int (*serve)(void *owner, uint32_t id, struct replica *replica, struct bytes request,
                  struct wire_writer *reply, uint64_t deadline_ns);
-    /* On shard 0: answer ASK_VERSIONS (transport/ask.h). It may be NULL. */
-    int (*serve_versions)(void *owner, struct bytes request, struct wire_writer *reply);
     /* Whether a node that is not in the map may connect. NULL admits none. */
     bool (*admit)(void *owner, uint32_t node, const struct skein_public_key *key);
     /* This shard has a newer map. It must not suspend, and may be NULL. */
@@ -141,9 +140,6 @@ struct partition_options {
     int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
                       uint64_t deadline_ns);
     void *root_arg;
-    /* Answers ASK_HISTORY (transport/ask.h). It may be NULL. */
-    int (*serve_history)(void *arg, struct bytes request, struct wire_writer *reply);
-    void *history_arg;
 };
 
 /*
@@ -218,6 +214,11 @@ int partition_visit(struct partition_host *host, uint32_t id,
                     void (*fn)(void *arg, struct replica *replica), void *arg) SKEIN_MUST_CHECK;
 /* partition_shard_options - what the node was opened with. */
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
+/* partition_peer_node - the node's instance of the layer that reaches other nodes (peer/call.h). */
+struct peer_node *partition_peer_node(const struct partition_shard *shard);
+/* partition_choose_member - the member of the root that a data node should call after
+ * @attempt_count failures, beginning with the leader. It is 0 if there is none to call now. */
+uint32_t partition_choose_member(struct partition_shard *shard, uint32_t attempt_count);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
 /*

@@ -2,7 +2,10 @@
 /* Lists the nodes of a cluster. */
 #include "cluster/partition/node_list.h"
 
+#include "cluster/partition/node.h"
+#include "peer/conn/link_relay.h"
 #include "replica/reconfig/steer.h"
+#include "replica/replica.h"
 
 bool
 node_list_has(const struct node_list *list, uint32_t node)
@@ -32,5 +35,28 @@ node_list_add_cluster(struct node_list *list, const struct replica *root,
         const struct partition_node *node = partition_node_at(map, i);
         if (!(node->flags & (PARTITION_NODE_GONE | excluded_flags)))
             node_list_add(list, node->peer.node);
+    }
+}
+
+void
+node_list_add_serving(struct node_list *list, struct replica *root, struct partition_shard *shard)
+{
+    struct replica_node members[REPLICA_NODES_MAX + 1];
+    struct replica_link *link = root ? replica_link_of(root) : NULL;
+    const uint32_t member_count = root ? replica_nodes(root, members) : 0;
+    /* The first member is this node. Another counts as up for seconds after it has hung up. */
+    for (uint32_t i = 1; i < member_count; i++)
+        if (members[i].is_up && !members[i].is_witness &&
+            link->ops->connected(link, members[i].node))
+            node_list_add(list, members[i].node);
+
+    struct node_list listed = {0};
+    node_list_add_cluster(&listed, NULL, shard ? partition_shard_map(shard) : NULL,
+                          PARTITION_NODE_NO_DATA);
+    for (uint32_t i = 0; i < listed.count; i++) {
+        const uint32_t node = node_list_at(&listed, i);
+        if (node != partition_shard_options(shard)->replica.node &&
+            partition_node_is_up(shard, node))
+            node_list_add(list, node);
     }
 }

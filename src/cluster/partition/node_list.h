@@ -4,6 +4,7 @@
 
 #include "cluster/partition/map/map.h"
 
+struct partition_shard;
 struct replica;
 
 /* The numbers of some nodes, each once, in the order in which they were added. It has room for
@@ -24,6 +25,11 @@ void node_list_add(struct node_list *list, uint32_t node);
  */
 void node_list_add_cluster(struct node_list *list, const struct replica *root,
                            const struct partition_map *map, unsigned excluded_flags);
+
+/* node_list_add_serving - append the other nodes that are up and serve clients, as far as @root or
+ * @shard knows. Either may be NULL. Runs on shard 0. */
+void node_list_add_serving(struct node_list *list, struct replica *root,
+                           struct partition_shard *shard);
 
 static inline uint32_t
 node_list_at(const struct node_list *list, uint32_t place)

@@ -30,12 +30,36 @@ peer_way_to(struct peer_shard *shard, uint32_t node)
     if (shard->index == shard->node->home && shard->node->cluster_id &&
         link->ops->connected(link, node))
         return PEER_WAY_PREVIOUS;
+    return peer_way_apart(shard, node);
+}
+
+enum peer_way
+peer_way_apart(struct peer_shard *shard, uint32_t node)
+{
     if (!shard->mesh || !peer_mesh_connected(shard->mesh, node))
         return PEER_WAY_NONE;
     if (node == shard->node->number)
         return PEER_WAY_CURRENT;
     uint16_t version = peer_mesh_peer(shard->mesh, node)->queues[0].conn.version;
     return version < LINK_VERSION_MAX ? PEER_WAY_PREVIOUS : PEER_WAY_CURRENT;
+}
+
+bool
+peer_path_to(struct peer_shard *shard, uint32_t node, struct peer_path *out_path)
+{
+    const struct peer_node *self = shard->node;
+    if (shard->index == self->home && self->cluster_id &&
+        (!shard->mesh || self->link->ops->connected(self->link, node)))
+        return self->link_path_to(self->link_owner, node, out_path);
+    return peer_path_apart(shard, node, out_path);
+}
+
+bool
+peer_path_apart(struct peer_shard *shard, uint32_t node, struct peer_path *out_path)
+{
+    if (shard->mesh)
+        *out_path = shard->mesh->ops->path_to(shard->mesh->owner, node);
+    return shard->mesh != NULL;
 }
 
 static int
@@ -67,6 +91,13 @@ peer_send(struct peer_shard *shard, uint32_t node, const struct peer_head *head,
     skein_assert(head->type < PEER_TYPE_END && first.count + rest.count > 0);
     if (goes_by_link(shard, node))
         return send_by_link(shard->node->link, node, head, first, rest, ahead);
+    return peer_send_apart(shard, node, head, first, rest, ahead);
+}
+
+int
+peer_send_apart(struct peer_shard *shard, uint32_t node, const struct peer_head *head,
+                struct bytes first, struct bytes rest, bool ahead)
+{
     if (!shard->mesh)
         return -SKEIN_ENOTFOUND;
     return peer_mesh_send(shard->mesh, node, head, first, rest, ahead ? MESH_AHEAD : MESH_IN_TURN);

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "peer/table/entry.h"
 #include "skein/call.h"
+#include "peer/call.h"
 #include "skein/shard.h"
 
 static struct peer_shard *
@@ -38,6 +39,7 @@ peer_node_open(struct replica_link *link, uint32_t number)
     node->shards = mem_zalloc(node->shard_count * sizeof(struct peer_shard *));
     link->node = node;
     (void)add_shard(node);
+    peer_calls_open(node);
 }
 
 void
@@ -49,6 +51,7 @@ peer_node_stop(struct peer_node *node)
 void
 peer_node_close(struct peer_node *node)
 {
+    peer_calls_close(node);
     peer_table_close(node->table);
     remove_shard(node->shards[node->home]);
     for (unsigned i = 0; i < node->shard_count; i++)

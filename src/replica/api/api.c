@@ -16,6 +16,8 @@
 #include "disk/account.h"
 #include "net/addr.h"
 #include "replica/api/api.h"
+
+#include "peer/call.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
 #include "replica/keys/join.h"
@@ -643,7 +645,7 @@ skein_replica_close(struct skein_replica *replica, uint64_t deadline_ns)
             .function = API_STOP, .replica = replica, .deadline_ns = deadline_ns});
         return;
     }
-    USAGE_REQUIRE(!replica->replica->host->on_side,
+    USAGE_REQUIRE(!peer_is_serving(replica->replica->host->link->node, PEER_NEWS),
                   "the replica's management API is still open; call skein_admin_close first");
     replica->stopping = true;
     shortage_stop(replica->shortage);

@@ -21,7 +21,4 @@ int fence_take(struct replica *replica, uint64_t kind, struct bytes body) SKEIN_
 int control_take(struct replica *replica, struct replica_command *command,
                  struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* control_side_on_message - an ENVELOPE_SIDE. */
-void control_side_on_message(struct host *host, uint32_t from, struct bytes message);
-
 #endif

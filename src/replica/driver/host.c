@@ -449,11 +449,21 @@ explain_listen(const struct replica_options *options, int rc, char out_why[512])
                  : "");
 }
 
+static bool
+path_to(void *host, uint32_t node, struct peer_path *out_path)
+{
+    return replica_peer_path(((struct host *)host)->groups[0], node, out_path);
+}
+
 static int
 start_link(struct host *host, char out_why[512])
 {
-    if (host->link->node) /* a partition's link has none */
-        host->link->node->cluster_id = host->identity.map.cluster;
+    struct peer_node *self = host->link->node;
+    if (self) { /* a partition's link has none */
+        self->link_owner = host;
+        self->link_path_to = path_to;
+        self->cluster_id = host->identity.map.cluster;
+    }
     int rc = host->link_started ? 0 : host->link->ops->start(host->link, &host->handler);
     host->link_started = rc == 0;
     if (rc < 0)

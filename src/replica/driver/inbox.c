@@ -2,6 +2,7 @@
 /* Queues and handles the messages that arrive from the link. */
 #include "base/mem.h"
 #include "base/mutation.h"
+#include "peer/previous_call.h"
 #include "raft/catch_up.h"
 #include "raft/codec.h"
 #include "peer/message.h"
@@ -37,29 +38,6 @@
 
 #include <string.h>
 
-static bool
-is_for_service(struct bytes message)
-{
-    return message.count > ENVELOPE_SIDE_HEADER_BYTES && message.data[0] == ENVELOPE_SIDE &&
-           message.data[ENVELOPE_SIDE_HEADER_BYTES] == CONTROL_SIDE_SERVICE;
-}
-
-/*
- * Returns whether @message may bypass the driver. While the driver pauses in long work, the service
- * answers its own clients, so it can answer other nodes too. A message never overtakes a queued
- * service message from the same peer.
- */
-static bool
-passes_driver(const struct host *host, uint32_t from, struct bytes message)
-{
-    if (!host->pause.is_active || !is_for_service(message))
-        return false;
-    for (size_t i = 0; i < host->inbox.count; i++)
-        if (host->inbox.messages[i].from == from && is_for_service(host->inbox.messages[i].data))
-            return false;
-    return true;
-}
-
 void
 inbox_on_message(void *owner, uint32_t from, struct bytes message)
 {
@@ -84,8 +62,8 @@ inbox_on_message(void *owner, uint32_t from, struct bytes message)
         peer_on_link_message(host->link->node, from, message);
         return;
     }
-    if (passes_driver(host, from, message)) {
-        control_side_on_message(host, from, message);
+    if (message.data[0] == ENVELOPE_SIDE && host->link->node) {
+        previous_side_take(host->link->node, from, message);
         return;
     }
     if (host->inbox.bytes + message.count > REPLICA_INBOX_BYTES_MAX) {
@@ -368,9 +346,6 @@ dispatch(struct host *host, uint32_t from, struct bytes data)
         return;
     case ENVELOPE_ROSTER_AT:
         keys_on_roster(host, data);
-        return;
-    case ENVELOPE_SIDE:
-        control_side_on_message(host, from, data);
         return;
     case ENVELOPE_READ_REPORT:
         read_report_on_message(host, data);

@@ -186,11 +186,6 @@ struct host {
     struct host_sends sends;
     struct throttle snapshot_throttle;
 
-    /* The handlers that control_side_listen has set. */
-    void (*on_side)(void *owner, uint32_t from, struct bytes message);
-    void (*on_service)(void *owner, uint32_t from, struct bytes message);
-    void *side_owner, *service_owner;
-
     /* The callback that replica_ask_before_removal has set. */
     bool (*may_remove)(void *arg, uint32_t node);
     void *removal_arg;

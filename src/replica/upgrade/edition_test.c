@@ -359,32 +359,6 @@ SCENARIO(sessions_wait_briefly_for_an_edition_that_can_come)
     }
 }
 
-static void
-add_up(void *sum, uint32_t from, struct bytes message)
-{
-    *(size_t *)sum += 1 + message.count;
-}
-
-SCENARIO(side_messages_have_limits)
-{
-    static uint8_t data[ENVELOPE_SIDE_HEADER_BYTES + CONTROL_SIDE_BYTES_MAX + 1];
-    struct replica *replica = replica_at(EDITION(1, 1), EDITION(REPLICA_EDITION_CONTROL, 1));
-    struct host *host = replica->host;
-    size_t sum = 0;
-    EXPECT(control_side_listen(replica, add_up, &sum));
-    EXPECT(!control_side_listen(replica, add_up, NULL));
-    control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES - 1));
-    control_side_on_message(host, 2, bytes_borrow(data, sizeof data));
-    EXPECT(sum == 0 && host->counters.undecodable_dropped == 2);
-    control_side_on_message(host, 2, bytes_borrow(data, ENVELOPE_SIDE_HEADER_BYTES));
-    control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
-    host->identity.map.cluster[15] = 1;
-    control_side_on_message(host, 2, bytes_borrow(data, sizeof data - 1));
-    EXPECT(sum == 2 + CONTROL_SIDE_BYTES_MAX && host->counters.undecodable_dropped == 2);
-    EXPECT(!control_side_send(replica, 2, data, CONTROL_SIDE_BYTES_MAX + 1));
-    EXPECT(control_side_listen(replica, NULL, NULL));
-}
-
 SCENARIO(a_refused_tag_leaves_nothing)
 {
     char text[SKEIN_PROPOSAL_TEXT_BYTES_MAX + 2] = "";

@@ -35,7 +35,7 @@ enum envelope_kind {
     ENVELOPE_PENDING_CHANGE, /* replica/reconfig/reconfig.h */
     ENVELOPE_ROSTER,         /* replica/reconfig/reconfig.h */
     ENVELOPE_ROSTER_AT,      /* replica/reconfig/keys.h */
-    ENVELOPE_SIDE,           /* replica/control/side.c */
+    ENVELOPE_SIDE,           /* only from and to release 0.10.0 (peer/previous/call.c) */
     ENVELOPE_QUARANTINE,     /* replica/recovery/state_copy.c */
     ENVELOPE_READ_REPORT     /* replica/request/internal.h */
 };

@@ -286,6 +286,7 @@ static void
 ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partition_count)
 {
     struct member_list members;
+    struct node_list leaders = {0};
     json_int_t begun = 0;
     member_list_read(call->admin->replica, &members);
     if (!member_list_find(&members, node)) {
@@ -294,14 +295,20 @@ ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partitio
     }
     for (uint32_t i = 0; i < members.count; i++) {
         const uint32_t other = member_list_at(&members, i)->node;
-        if ((other == node) != only_node || !admin_leads_any(&call->subject, other))
-            continue;
-        admin_ask(call, other, call->operation->name, call->args, call->deadline_ns);
-        if (call->status >= 400)
-            return;
+        if ((other == node) == only_node && admin_leads_any(&call->subject, other))
+            node_list_add(&leaders, other);
+    }
+    json_t *answers =
+        admin_ask_all(call, &leaders, call->operation->name, call->args, call->deadline_ns);
+    bool has_failed = false;
+    for (size_t i = 0; i < json_array_size(answers) && !has_failed; i++) {
+        admin_take_answer(call, json_array_get(answers, i));
+        has_failed = call->status >= 400;
         begun += admin_integer(call->json, "groups");
     }
-    admin_reply(call, json_pack("{s:I,s:i}", "groups", begun, "partitions", partition_count));
+    json_decref(answers);
+    if (!has_failed)
+        admin_reply(call, json_pack("{s:I,s:i}", "groups", begun, "partitions", partition_count));
 }
 
 static bool

@@ -364,7 +364,7 @@ check_fatal_entry(struct partition_shard *shard, struct edit *edit,
 {
     struct halted_replicas halted;
     uint64_t index = UINT64_MAX;
-    halted_of_cluster(shard, ASK_HALTED, edit->order->partition, edit->source, &halted);
+    halted_of_cluster(shard, PEER_HALTED, edit->order->partition, edit->source, &halted);
     if (halted.count > 0)
         index = halted.list[0].halt.index;
     halted_replicas_deinit(&halted);

@@ -4,12 +4,13 @@
  * the node's available space (room.h). An operator's order is checked on the node that receives it,
  * perhaps before there is a map, so that node asks the others directly:
  *
- *   request to ASK_ROOM: empty        reply: the report | the room
+ *   request to PEER_ROOM: empty        reply: the report | the room
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
 #include "replica/control.h"
@@ -149,9 +150,9 @@ measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer
 }
 
 int
-measure_serve(const struct ask_request *request, struct wire_writer *reply)
+measure_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    const struct partition_room room = measure_put_report(request->host, false, reply);
+    const struct partition_room room = measure_put_report(arg, false, reply);
     partition_room_encode(reply, &room);
     return 0;
 }
@@ -175,11 +176,12 @@ ask_nodes(void *arg)
     for (uint32_t i = 0; i < all.count; i++)
         if (partition_node_is_up(shard, node_list_at(&all, i)))
             node_list_add(&up, node_list_at(&all, i));
-    struct ask_replies replies =
-        ask_all(shard, &up, ASK_ROOM, (struct bytes){0},
-                timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND));
+    const struct peer_call call = {
+        PEER_ROOM, .deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_ROUND)};
+    struct peer_replies replies =
+        peer_call_all(partition_peer_node(shard), up.numbers, up.count, &call);
     for (uint32_t i = 0; i < replies.count; i++) {
-        const struct ask_reply *reply = &replies.list[i];
+        const struct peer_reply *reply = &replies.list[i];
         struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
         if (partition_report_take(&reports, &in, skein_now_ns(), &(uint64_t){0}))
             inquiry->load->rooms[partition_map_node(map, reply->node) - map->nodes] =
@@ -187,7 +189,7 @@ ask_nodes(void *arg)
     }
     partition_load_fill(inquiry->load, map, &reports, skein_now_ns());
     partition_reports_deinit(&reports);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     return 0;
 }
 

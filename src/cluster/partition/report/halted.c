@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Finds halted replicas. The services ASK_HALTED, ASK_HALTED_WRITES and ASK_HALTED_RETRY share
+ * Finds halted replicas. The services PEER_HALTED, PEER_HALTED_WRITES and PEER_HALTED_RETRY share
  * their formats.
  *
  *   request: u32 Raft group, or HALTED_ALL
@@ -13,6 +13,7 @@
 
 #include "base/mem.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/node_list.h"
 #include "cluster/partition/timeouts.h"
 #include "disk/crash_log.h"
 #include "replica/reconfig/steer.h"
@@ -26,7 +27,7 @@
 
 struct visit {
     struct partition_host *host;
-    enum ask_service service;
+    enum peer_service service;
     uint32_t group;
     struct wire_writer *reply;
 };
@@ -59,11 +60,11 @@ visit_replica(const struct visit *visit, struct replica *replica)
     wire_put_u32(visit->reply, halt.retry_in_s);
     wire_put_u8(visit->reply, (uint8_t)strlen(halt.cause));
     wire_put_raw(visit->reply, halt.cause, strlen(halt.cause));
-    if (visit->service == ASK_HALTED_WRITES)
+    if (visit->service == PEER_HALTED_WRITES)
         put_writes(replica, visit->reply);
     else
         wire_put_u32(visit->reply, 0);
-    if (visit->service == ASK_HALTED_RETRY)
+    if (visit->service == PEER_HALTED_RETRY)
         fatal_retry(replica);
 }
 
@@ -92,10 +93,10 @@ visit_node(struct visit *visit)
 }
 
 int
-halted_serve(const struct ask_request *request, struct wire_writer *reply)
+halted_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
     struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
-    struct visit visit = {request->host, request->service, wire_get_u32(&in), reply};
+    struct visit visit = {arg, request->service, wire_get_u32(&in), reply};
     if (!wire_done(&in))
         return -SKEIN_EPROTO;
     visit_node(&visit);
@@ -130,19 +131,20 @@ halted_of_node(struct partition_shard *shard, struct halted_replicas *out)
 {
     struct wire_writer reply = {0};
     *out = (struct halted_replicas){0};
-    visit_node(&(struct visit){shard->host, ASK_HALTED, HALTED_ALL, &reply});
+    visit_node(&(struct visit){shard->host, PEER_HALTED, HALTED_ALL, &reply});
     take_reply(txn_view(&reply), shard->node, out);
     wire_writer_deinit(&reply);
 }
 
-static struct ask_replies
-ask_nodes(struct partition_shard *shard, const struct node_list *nodes, enum ask_service service,
+static struct peer_replies
+ask_nodes(struct partition_shard *shard, const struct node_list *nodes, enum peer_service service,
           uint32_t group)
 {
     uint8_t body[4];
     wire_store(body, group, sizeof body);
-    return ask_all(shard, nodes, service, bytes_borrow(body, sizeof body),
-                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT));
+    const struct peer_call call = {service, bytes_borrow(body, sizeof body),
+                                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_COMMIT)};
+    return peer_call_all(partition_peer_node(shard), nodes->numbers, nodes->count, &call);
 }
 
 /*
@@ -162,30 +164,30 @@ order_retries(struct partition_shard *shard, const struct halted_replicas *halte
         else
             node_list_add(&others, halted->list[i].node);
     }
-    struct ask_replies replies = ask_nodes(shard, &others, ASK_HALTED_RETRY, group);
-    ask_replies_deinit(&replies);
+    struct peer_replies replies = ask_nodes(shard, &others, PEER_HALTED_RETRY, group);
+    peer_replies_deinit(&replies);
     if (includes_self)
-        visit_node(&(struct visit){shard->host, ASK_HALTED_RETRY, group, &unused});
+        visit_node(&(struct visit){shard->host, PEER_HALTED_RETRY, group, &unused});
     wire_writer_deinit(&unused);
 }
 
 void
-halted_of_cluster(struct partition_shard *shard, enum ask_service service, uint32_t group,
+halted_of_cluster(struct partition_shard *shard, enum peer_service service, uint32_t group,
                   uint32_t node, struct halted_replicas *out)
 {
     struct node_list nodes = {0};
-    bool retries = service == ASK_HALTED_RETRY;
+    bool retries = service == PEER_HALTED_RETRY;
     if (node)
         node_list_add(&nodes, node);
     else
         node_list_add_cluster(&nodes, shard->host->options.root, shard->map,
                               PARTITION_NODE_NO_DATA);
-    struct ask_replies replies = ask_nodes(shard, &nodes, retries ? ASK_HALTED : service, group);
+    struct peer_replies replies = ask_nodes(shard, &nodes, retries ? PEER_HALTED : service, group);
     *out = (struct halted_replicas){0};
     for (uint32_t i = 0; i < replies.count; i++)
         if (replies.list[i].status == 0)
             take_reply(replies.list[i].body, replies.list[i].node, out);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     if (retries)
         order_retries(shard, out, group);
 }

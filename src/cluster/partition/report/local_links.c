@@ -12,14 +12,15 @@
  *   u32 LOCAL_RELAYED_TAG | u16 node | u8 count x u16 relaying node
  *
  * Followers exchange no messages until their leader is gone, so a partition's links must be probed.
- * The service for that, ASK_PRESENCE, also tells which process answers:
+ * The service for that, PEER_PRESENCE, also tells which process answers:
  *
  *   request: u8 asks for readiness
  *   reply:   u64 process | u64 uptime in ns | u8 is ready
  */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "replica/control.h"
 #include "peer/conn/link_relay.h"
 #include "replica/reconfig/steer.h"
@@ -28,9 +29,9 @@
 /* ---- presence ---- */
 
 int
-local_presence_serve(const struct ask_request *request, struct wire_writer *reply)
+local_presence_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    struct partition_host *host = request->host;
+    struct partition_host *host = arg;
     bool asks_readiness = request->body.count > 0 && request->body.data[0] != 0;
     char why[256];
     bool is_ready = asks_readiness && partition_is_ready(host->shards[0], why);
@@ -45,8 +46,9 @@ local_presence_ask(struct partition_shard *shard, uint32_t node, bool asks_readi
                    struct presence *out_presence)
 {
     const uint8_t body = asks_readiness;
-    struct ask_reply reply = ask_one(shard, node, ASK_PRESENCE, bytes_borrow(&body, 1),
-                                     timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
+    const struct peer_call call = {PEER_PRESENCE, bytes_borrow(&body, 1),
+                                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER)};
+    struct peer_reply reply = peer_call(partition_peer_node(shard), node, &call);
     struct wire_reader in = wire_reader_of(reply.body.data, reply.body.count);
     out_presence->process = wire_get_u64(&in);
     out_presence->uptime_ns = wire_get_u64(&in);
@@ -110,14 +112,15 @@ local_links_try(struct partition_shard *shard, struct wire_writer *out_cuts)
             put_cut(out_cuts, node, false);
     }
     /* This timeout equals that of the report's read barriers, which run at the same time. */
-    struct ask_replies replies =
-        ask_all(shard, &nodes, ASK_PRESENCE, bytes_borrow(&asks_readiness, 1),
-                timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER));
+    const struct peer_call call = {PEER_PRESENCE, bytes_borrow(&asks_readiness, 1),
+                                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_BARRIER)};
+    struct peer_replies replies =
+        peer_call_all(partition_peer_node(shard), nodes.numbers, nodes.count, &call);
     /* Only a missing answer counts as a cut link. An error reply proves that the link works. */
     for (uint32_t i = 0; i < replies.count; i++)
-        if (replies.list[i].status == -SKEIN_ENOLEADER)
+        if (replies.list[i].status == -SKEIN_ETIMEDOUT)
             put_cut(out_cuts, replies.list[i].node, false);
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
 }
 
 void

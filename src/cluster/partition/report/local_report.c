@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ASK_REPLICAS, a node's report on its own replicas. A follower cannot tell from its log whether it
- * lags, so a replica counts as current only after a read barrier that began after the question.
+ * PEER_REPLICAS, a node's report on its own replicas. A follower cannot tell from its log whether
+ * it lags, so a replica counts as current only after a read barrier that began after the question.
  *
  *   request: u32 partition, or REPLICA_REPORTS_ALL | u8 enum extras
  *   reply:   for each replica, u32 partition | u32 since | u8 state | u64 lineage |
@@ -14,7 +14,7 @@
 #include "base/audit_act.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "peer/call.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/peer/sickness.h"
@@ -340,9 +340,9 @@ visit_with_links(struct visit *visit, struct link_trial *trial)
 }
 
 int
-local_report_serve(const struct ask_request *request, struct wire_writer *reply)
+local_report_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    struct partition_host *host = request->host;
+    struct partition_host *host = arg;
     struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct replica_reports found = {0};
     struct link_trial trial = {.shard = host->shards[0]};

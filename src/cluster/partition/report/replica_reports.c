@@ -9,7 +9,8 @@
 #include "cluster/failure/detector.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "replica/control.h"
 #include "replica/reconfig/steer.h"
 #include "replica/replica.h"
@@ -42,7 +43,7 @@ struct inquiry {
     struct partition_shard *shard;
     struct partition_map *map;
     uint32_t partition;
-    struct ask_replies replies;
+    struct peer_replies replies;
     struct replica_reports reported;
 };
 
@@ -157,14 +158,16 @@ ask(struct inquiry *inquiry, bool asks_all)
      */
     if (!is_patient)
         wait_ns += HANDSHAKE_ROUND_TRIPS * timeouts.round_trip_ns;
-    inquiry->replies = ask_all(inquiry->shard, &nodes, ASK_REPLICAS,
-                               bytes_borrow(out.data, out.count), skein_deadline_in(wait_ns));
+    const struct peer_call call = {PEER_REPLICAS, bytes_borrow(out.data, out.count),
+                                   skein_deadline_in(wait_ns)};
+    inquiry->replies =
+        peer_call_all(partition_peer_node(inquiry->shard), nodes.numbers, nodes.count, &call);
     for (uint32_t i = 0; i < inquiry->replies.count; i++) {
-        struct ask_reply *reply = &inquiry->replies.list[i];
+        struct peer_reply *reply = &inquiry->replies.list[i];
         if (reply->status == 0 &&
             !local_report_decode(reply->body, reply->node, &inquiry->reported))
             reply->status = -SKEIN_EPROTO;
-        if (reply->status < 0 && reply->status != -SKEIN_ENOLEADER && reply->status != -ESHUTDOWN)
+        if (reply->status < 0 && reply->status != -SKEIN_ETIMEDOUT && reply->status != -ESHUTDOWN)
             inquiry->reported.failed_node = reply->node;
     }
     wire_writer_deinit(&out);
@@ -177,7 +180,7 @@ static void
 expect(struct inquiry *inquiry, uint32_t partition, uint32_t node, uint32_t since,
        struct replica_reports *out)
 {
-    const struct ask_reply *reply = ask_replies_find(&inquiry->replies, node);
+    const struct peer_reply *reply = peer_replies_find(&inquiry->replies, node);
     struct replica_reports *reported = &inquiry->reported;
     struct replica_report *replica_report = replica_reports_add(out, partition, node);
     size_t low = 0;
@@ -314,7 +317,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
         first += replicas.count;
     }
     replica_reports_deinit(&inquiry->reported);
-    ask_replies_deinit(&inquiry->replies);
+    peer_replies_deinit(&inquiry->replies);
     mem_free(inquiry);
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The service ASK_DIGEST.
+ * The service PEER_DIGEST.
  *
  *   request: u8 action | u32 group | u64 number | u8 count x u16 node
  *            | only to begin a range: u64 index | u32 range | only in a round: u16 spared node
@@ -10,7 +10,8 @@
 
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
+#include "peer/call.h"
 #include "replica/membership/member_change.h"
 #include "replica/replica.h"
 #include "peer/timeouts.h"
@@ -65,12 +66,13 @@ verify_call(struct partition_shard *shard, const struct verify_request *request,
         wire_put_u16(&out, request->spared_node);
     for (uint32_t i = 0; i < count; i++)
         node_list_add(&asked, nodes[i]);
-    struct ask_replies replies =
-        ask_all(shard, &asked, ASK_DIGEST, bytes_borrow(out.data, out.count),
-                timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER));
+    const struct peer_call call = {PEER_DIGEST, bytes_borrow(out.data, out.count),
+                                   timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER)};
+    struct peer_replies replies =
+        peer_call_all(partition_peer_node(shard), asked.numbers, asked.count, &call);
     for (uint32_t i = 0; i < count; i++)
-        out_replies[i] = decode_reply(ask_replies_find(&replies, nodes[i])->body);
-    ask_replies_deinit(&replies);
+        out_replies[i] = decode_reply(peer_replies_find(&replies, nodes[i])->body);
+    peer_replies_deinit(&replies);
     wire_writer_deinit(&out);
 }
 
@@ -148,9 +150,9 @@ run_job(void *arg, struct replica *replica)
 }
 
 int
-verify_serve(const struct ask_request *request, struct wire_writer *reply)
+verify_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    struct partition_host *host = request->host;
+    struct partition_host *host = arg;
     struct job job = {0};
     if (!decode_request(request->body, &job.request))
         return -SKEIN_EPROTO;
@@ -160,7 +162,7 @@ verify_serve(const struct ask_request *request, struct wire_writer *reply)
     else
         (void)!partition_visit(host, job.request.group, run_job, &job);
     if (!job.reply.is_answered)
-        return 0; /* reply with an empty body, because an error would make the caller retry */
+        return 0; /* the empty reply says that this node has no such replica */
     wire_put_u8(reply, (uint8_t)job.reply.result.state);
     wire_put_u64(reply, job.reply.index);
     wire_put_u64(reply, job.reply.result.hash);

@@ -360,7 +360,6 @@ static bool
 may_call(const struct partition_shard *shard, const struct partition_call *call)
 {
     return (call->op != PARTITION_SUBMIT && call->op != PARTITION_SERVE) ||
-           call->partition == PARTITION_ASK ||
            atomic_load(&shard->host->admission.state) == PARTITION_SERVING;
 }
 
@@ -518,9 +517,6 @@ call_on_reply(struct partition_shard *shard, const struct peer_head *head, struc
         shard->detour_node = head->from;
     if (attempt->stages)
         note_stages(attempt, body.data + REPLY_STAGES_AT);
-    /* A question is for one node, so a node that is stopping ends it at once. */
-    if (attempt->call->partition == PARTITION_ASK && status == -SKEIN_ENOTLEADER)
-        status = -ESHUTDOWN;
     take_status(shard, attempt, id, status, bytes_slice(body, head_bytes, body.count - head_bytes));
 }
 
@@ -743,7 +739,7 @@ static __attribute__((cold, noinline)) void
 audit_calls(const struct partition_call *calls, uint32_t count, bool have_ended)
 {
     for (const struct partition_call *one = calls; one < calls + count; one++) {
-        if (one->op != PARTITION_SUBMIT || one->partition >= PARTITION_ASK)
+        if (one->op != PARTITION_SUBMIT || one->partition == PARTITION_DIRECTORY)
             continue;
         struct audit_event event = {AUDIT_BEGIN, .request = audit_request_of(&one->call)};
         event.request.address = one;

@@ -224,6 +224,22 @@ tries_own_replica(struct partition_shard *shard, const struct attempt *attempt, 
     return own && own->role == PARTITION_VOTER && !partition_local(shard, call->partition);
 }
 
+uint32_t
+partition_choose_member(struct partition_shard *shard, uint32_t attempt_count)
+{
+    struct partition_call call = {PARTITION_SERVE, PARTITION_DIRECTORY};
+    struct attempt attempt = {
+        .call = &call, .delivery.kind = DELIVERY_ONCE, .count = attempt_count};
+    uint64_t now_ns = skein_now_ns();
+    if (atomic_load(&shard->host->admission.state) != PARTITION_SERVING)
+        return 0;
+    call_choose(shard, &attempt, now_ns);
+    /* A member that has been quiet must first answer a probe, because the call is sent only once.
+     */
+    bool answers = attempt.node && mesh_reach(shard, attempt.node, now_ns) == PEER_ANSWERS;
+    return answers ? attempt.node : 0;
+}
+
 void
 call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns)
 {

@@ -69,7 +69,7 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
         next_ns = amount_min(now_ns + options->tick_ns,
                              peer_table_await(link_peer_table(shard->host->options.link),
                                               attempt->node, attempt->sent_ns));
-    } else if (attempt->call->partition < PARTITION_ASK) {
+    } else if (attempt->call->partition != PARTITION_DIRECTORY) {
         if (is_watched_by_another(shard, attempt, now_ns))
             return SKEIN_NEVER;
         /* Have the peer table watch the node, because a client is waiting for this long poll, and
@@ -85,7 +85,7 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
     }
     /* Give up on a call for the map without an inquiry. The map is stored by compare-and-swap, and
      * the caller handles an unknown outcome. */
-    bool is_map = attempt->call->partition >= PARTITION_ASK;
+    bool is_map = attempt->call->partition == PARTITION_DIRECTORY;
     call_report(attempt, is_map ? DELIVERY_ON_GONE : DELIVERY_ON_SUSPECTED, 0);
     uint32_t mute_ticks = mesh_peer(shard, attempt->node)->path.unanswered_count;
     if (attempt->next == DELIVERY_WAIT && mute_ticks >= GIVE_UP_TIMEOUTS * options->election_ticks)

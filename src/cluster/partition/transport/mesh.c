@@ -2,10 +2,10 @@
 /* The partitions' side of the mesh: their messages, and the admission of other nodes. */
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
 #include "obs/log.h"
 #include "peer/durations.h"
 #include "peer/liveness/peer_table.h"
+#include "peer/previous_call.h"
 #include "replica/replica.h"
 #include "replica/wire/bulk.h"
 #include "replica/wire/envelope.h"
@@ -110,6 +110,9 @@ static void
 take(void *owner, const struct peer_head *head, struct bytes message)
 {
     struct partition_shard *shard = owner;
+    if (head->subject >= PREVIOUS_CALL_SUBJECT_MIN && shard->index == 0 &&
+        previous_call_take(shard->peers->node, head, message))
+        return;
     if (head->type == MESH_CALL || head->type == MESH_PACKED_CALL) {
         serve_on_call(shard, head, message);
     } else if (head->type == MESH_OFFER_TEXTS) {

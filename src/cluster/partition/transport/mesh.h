@@ -37,6 +37,8 @@ bool mesh_uses_seeds(const struct partition_shard *shard);
 extern const struct replica_link_ops mesh_link_ops;
 
 /* ---- mesh_probe.c ---- */
+/* partition_peer_path - the path of this shard's calls to @node. */
+struct peer_path partition_peer_path(struct partition_shard *shard, uint32_t node);
 /* mesh_reach - whether @node, which is connected, answers. It is probed if that is in doubt. */
 enum peer_reach mesh_reach(struct partition_shard *shard, uint32_t node, uint64_t now_ns);
 /* mesh_await_answer - wait while a probe to @node is unanswered (PEER_ASKED), at most until

@@ -10,14 +10,13 @@
  * probes.
  */
 #include "base/amount.h"
-#include "cluster/partition/transport/ask.h"
 #include "cluster/partition/transport/attempt.h"
 #include "peer/liveness/peer_table.h"
 #include "skein/timer.h"
 #include "skein/unstable/shard.h"
 
 /* A probe is a call for a partition that no node has, which every version answers at once. */
-#define NO_PARTITION (PARTITION_ASK - 1)
+#define NO_PARTITION (UINT32_MAX - 2)
 
 /* A probe has the id 0, which no call has, so its reply is only noted and then dropped. */
 static void

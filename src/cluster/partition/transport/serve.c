@@ -3,7 +3,6 @@
 #include "cluster/partition/internal.h"
 #include "cluster/partition/split/split_seed.h"
 #include "cluster/partition/timeouts.h"
-#include "cluster/partition/transport/ask.h"
 #include "cluster/partition/transport/receipt.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
@@ -16,7 +15,7 @@
 
 struct served {
     struct partition_shard *shard;
-    /* This is NULL for calls to the directory or the node, and if there is no partition map. */
+    /* This is NULL for calls to the directory, and if there is no partition map. */
     struct part_replica *part_replica;
     struct replica *replica;
     struct skein_scope *scope; /* for the call's fiber */
@@ -129,8 +128,6 @@ execute(struct served *served, struct wire_writer *out)
     const struct partition_options *options = &served->shard->host->options;
     struct replica *replica = served->replica;
     struct bytes request = served->call.call.command;
-    if (served->call.partition == PARTITION_ASK)
-        return ask_serve(served->shard->host, request, out);
     if (served->call.partition == PARTITION_DIRECTORY)
         return directory_serve(served->shard->host, served->from, served->call.op, request, out,
                                served->deadline_ns);
@@ -275,8 +272,6 @@ static struct skein_scope *
 find_replica(struct served *served)
 {
     struct partition_shard *shard = served->shard;
-    if (served->call.partition == PARTITION_ASK)
-        return shard->index == 0 && !shard->stopping ? &shard->serving : NULL;
     if (served->call.partition == PARTITION_DIRECTORY) {
         served->replica = shard->index == 0 && !shard->stopping ? shard->host->options.root : NULL;
         return served->replica && !control_is_witness(served->replica) ? &shard->serving : NULL;
@@ -328,7 +323,7 @@ serve_on_call(struct partition_shard *shard, const struct peer_head *head, struc
     if (rc == 0 && call->kind == REPLICA_WRITE && !served->stamp.origin &&
         (served->call.op == PARTITION_SUBMIT || call->stale_ns == CALL_ASKS_FOR_HINT))
         rc = -SKEIN_ESTALE;
-    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->subject < PARTITION_ASK &&
+    if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->subject != PARTITION_DIRECTORY &&
         !served->is_traced && !call_is_long(shard, call))
         rc = replica_start(call, served->deadline_ns, on_done, served);
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",

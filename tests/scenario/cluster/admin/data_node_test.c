@@ -135,16 +135,34 @@ polls(void)
     EXPECT_IS(admin_anonymous_role(admins[DATA_NODE]), SKEIN_ROLE_MONITOR);
 }
 
+static int
+serve_operation(void *text, const struct peer_request *request, struct wire_writer *reply)
+{
+    wire_put_raw(reply, text, strlen(text));
+    return 0;
+}
+
+/* The members answer every operation with @text, or rightly if that is NULL. */
+static void
+play_operation(const char *text)
+{
+    for (uint32_t i = 1; i < DATA_NODE; i++)
+        peer_serve(admins[i]->peer_node, PEER_OPERATION,
+                   text ? serve_operation : admin_serve_data_node, text ? (void *)text : admins[i],
+                   &admins[i]->scope);
+}
+
 static void
 malformed_answers(void)
 {
     struct root_access *root = admins[DATA_NODE]->root;
-    REPLY(ROOT_MANAGE, "{\"status\":599,\"result\":{\"error\":\"e\"}}");
+    play_operation("{\"status\":599,\"result\":{\"error\":\"e\"}}");
     SAYS(admins[DATA_NODE], "get-cluster", "ERR 599 e:");
-    REPLY(ROOT_MANAGE, "{\"status\":600}");
+    play_operation("{\"status\":600}");
     SAYS(admins[DATA_NODE], "get-cluster", "504 outcome_unknown");
-    REPLY(ROOT_MANAGE, "{\"status\":199}");
+    play_operation("{\"status\":199}");
     SAYS(admins[DATA_NODE], "get-cluster", "504 outcome_unknown");
+    play_operation(NULL);
 
     /* The copy of the records stays as it is. */
     sleep_ns(2 * SECOND_NS);
@@ -185,8 +203,10 @@ static int64_t
 forward(const char *request)
 {
     struct wire_writer reply = {0};
-    int rc = admin_serve_data_node(admins[1], DATA_NODE, bytes_borrow(request, strlen(request)),
-                                   &reply, skein_deadline_in(SECOND_NS));
+    const struct peer_request asked = {PEER_OPERATION, DATA_NODE,
+                                       bytes_borrow(request, strlen(request)),
+                                       skein_deadline_in(SECOND_NS)};
+    int rc = admin_serve_data_node(admins[1], &asked, &reply);
     json_t *value = rc == 0 ? admin_json_parse(reply.data, reply.count, NULL) : NULL;
     int64_t status = rc < 0 ? rc : admin_integer(value, "status");
     json_decref(value);
@@ -199,7 +219,6 @@ static void
 bad_requests(void)
 {
     static const char good[] = "{\"operation\":\"get-cluster\",\"role\":1}";
-    const uint32_t plenty = shard_self()->fiber_count_max;
     EXPECT_IS(forward(good), 200);
     EXPECT_IS(forward("{\"operation\":\"get-cluster\",\"role\":0}"), 403);
     EXPECT_IS(forward("{\"operation\":\"get-cluster\",\"role\":1,\"args\":{\"a\":1}}"), 400);
@@ -209,9 +228,6 @@ bad_requests(void)
     EXPECT_IS(forward("{\"operation\":\"list-members\",\"command\":true}"), 200);
     EXPECT_IS(forward("{\"operation\":\"can-stop\",\"command\":true}"), 400);
     EXPECT_IS(forward("[]"), -SKEIN_EPROTO);
-    shard_self()->fiber_count_max = 1;
-    EXPECT_IS(forward(good), -SKEIN_EBUSY);
-    shard_self()->fiber_count_max = plenty;
 }
 
 /* A swap is refused until all members know it. */

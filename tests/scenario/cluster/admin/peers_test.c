@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: the management API of node 1 keeps the protocol of admin/peers.c with node 2, which leads,
- * and which the scenario plays. It judges that node's reports at their exact thresholds. */
+/* Goal: the management API of node 1 keeps the protocol of admin/{peers,forward}.c with node 2,
+ * which leads, and which the scenario plays. It judges that node's reports at their exact
+ * thresholds. */
 #include <inttypes.h>
 
 #include "cluster/admin/insight.h"
+#include "peer/conn/link_relay.h"
 #include "replica/api/api.h"
 #include "tests/scenario/fixture/admin.h"
 
@@ -13,6 +15,7 @@ static struct {
     int status;    /* of its answers; 0: it gives none */
     json_t *heard; /* the last message that was no report */
     uint32_t heard_count;
+    struct skein_scope scope;
 } peer;
 
 /* **Ownership**: takes @message. */
@@ -21,24 +24,34 @@ tell(json_t *message)
 {
     struct wire_writer text = {0};
     admin_json_put(&text, message);
-    admin_on_peer_message(admin, 2, bytes_borrow(text.data, text.count));
+    (void)admin_on_peer_message(
+        admin, &(struct peer_request){PEER_NEWS, 2, bytes_borrow(text.data, text.count)}, NULL);
     wire_writer_deinit(&text);
     json_decref(message);
 }
 
-static void
-on_message(void *owner, uint32_t from, struct bytes text)
+static struct peer_node *
+second(void)
 {
-    json_t *message = admin_json_parse(text.data, text.count, NULL);
-    if (json_object_get(message, "ask") && peer.status)
-        tell(admins_json("{'answer':%" PRId64 ",'status':%d,'result':{'error':'e','groups':7}}",
-                         admin_integer(message, "ask"), peer.status));
+    return replica_link_of(api_replica(replicas[2]))->node;
+}
+
+static int
+on_message(void *owner, const struct peer_request *request, struct wire_writer *reply)
+{
+    json_t *message = admin_json_parse(request->body.data, request->body.count, NULL);
     if (!json_object_get(message, "report")) {
         json_decref(peer.heard);
         peer.heard = json_incref(message);
         peer.heard_count++;
     }
     json_decref(message);
+    if (!reply)
+        return 0;
+    json_t *answer = admins_json("{'status':%d,'result':{'error':'e','groups':7}}", peer.status);
+    admin_json_put(reply, answer);
+    json_decref(answer);
+    return peer.status ? 0 : skein_sleep(SKEIN_NEVER);
 }
 
 static void
@@ -48,15 +61,19 @@ start(void)
     replicas_lead(2);
     admin = admins_open(1, NULL);
     memset(&peer, 0, sizeof peer);
-    EXPECT(control_side_listen(api_replica(replicas[2]), on_message, NULL));
+    skein_scope_init(&peer.scope);
+    peer_serve(second(), PEER_NEWS, on_message, NULL, NULL);
+    peer_serve(second(), PEER_OPERATION_STEP, on_message, NULL, &peer.scope);
     AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND_NS)) == 0, SECOND_NS);
 }
 
 static void
 stop_peer(void)
 {
+    skein_scope_cancel(&peer.scope);
+    skein_scope_join(&peer.scope);
     if (replicas[2])
-        control_side_listen(api_replica(replicas[2]), NULL, NULL);
+        peer_withdraw(second(), PEER_NEWS);
     replicas_stop(2);
 }
 
@@ -101,6 +118,23 @@ HOST_SCENARIO(asking)
     stop();
 }
 
+/* Node 2 asks for a step. **Ownership**: takes @request; json_decref of the answer. */
+static json_t *
+ask(json_t *request)
+{
+    struct wire_writer text = {0};
+    admin_json_put(&text, request);
+    const struct peer_call call = {PEER_OPERATION_STEP, bytes_borrow(text.data, text.count),
+                                   skein_deadline_in(SOON), .patience = TIMEOUT_ANSWER};
+    struct peer_reply reply = peer_call(second(), 1, &call);
+    EXPECT_IS(reply.status, 0);
+    json_t *answer = admin_json_parse(reply.body.data, reply.body.count, NULL);
+    bytes_unref(&reply.body);
+    wire_writer_deinit(&text);
+    json_decref(request);
+    return answer;
+}
+
 HOST_SCENARIO(answering)
 {
     static const struct {
@@ -112,16 +146,15 @@ HOST_SCENARIO(answering)
                 {"list-members", "{}", 200}};
     start();
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
-        tell(admins_json("{'ask':%zu,'operation':'%s','args':%s}", i + 5, rows[i].operation,
-                         rows[i].args));
-        AWAIT(peer.heard_count == i + 1, SOON);
-        EXPECT_IS(admin_integer(peer.heard, "answer"), i + 5);
-        EXPECT_IS(admin_integer(peer.heard, "status"), rows[i].status);
+        json_t *answer =
+            ask(admins_json("{'operation':'%s','args':%s}", rows[i].operation, rows[i].args));
+        EXPECT_IS(admin_integer(answer, "status"), rows[i].status);
+        json_decref(answer);
     }
 
-    tell(admins_json("{'ask':1,'operation':'step-down'}"));
-    AWAIT(admin_integer(peer.heard, "answer") == 1, SOON);
-    EXPECT_IS(admin_integer_or(json_object_get(peer.heard, "result"), "groups", -1), 0);
+    json_t *answer = ask(admins_json("{'operation':'step-down'}"));
+    EXPECT_IS(admin_integer_or(json_object_get(answer, "result"), "groups", -1), 0);
+    json_decref(answer);
 
     /* Up to 1,024 messages wait, also after many before them, and a close frees them. */
     for (int turn = 0; turn < 2; turn++) {
@@ -263,8 +296,9 @@ serve(json_t *request)
 {
     struct wire_writer text = {0}, reply = {0};
     admin_json_put(&text, request);
-    int rc = admin_serve_data_node(admin, 9, bytes_borrow(text.data, text.count), &reply,
-                                   skein_deadline_in(SECOND_NS));
+    const struct peer_request asked = {PEER_OPERATION, 9, bytes_borrow(text.data, text.count),
+                                       skein_deadline_in(SECOND_NS)};
+    int rc = admin_serve_data_node(admin, &asked, &reply);
     wire_put_u8(&reply, '\0');
     snprintf(served, sizeof served, "%s", (const char *)reply.data);
     wire_writer_deinit(&text);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a node refuses requests that it does not know, a request to all nodes reaches each once
- * even without a leader, and the services keep the first bytes that releases send. */
+ * even without a leader, and the services keep the first bytes that 0.10.0 sends. */
 #include "tests/scenario/fixture/partitions.h"
-#include "cluster/partition/transport/ask.h"
+#include "cluster/partition/node_list.h"
 
 static struct partition_shard *
 own_shard(void)
@@ -27,18 +27,32 @@ send_raw(const char *command, size_t bytes)
 #define SEND(literal) send_raw(literal, sizeof(literal) - 1)
 
 static int
-echo(void *owner, struct bytes request, struct wire_writer *reply)
+echo(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    wire_put_raw(reply, request.data, request.count);
+    wire_put_raw(reply, request->body.data, request->body.count);
     return 0;
+}
+
+static void
+serve_on(uint32_t node, enum peer_service service, peer_service_fn *handler)
+{
+    struct partition_shard *shard = partitions_of(node)->shards[0];
+    peer_serve(partition_peer_node(shard), service, handler, NULL, &shard->serving);
+}
+
+static struct peer_replies
+ask_all(const struct node_list *nodes, enum peer_service service, struct bytes body,
+        uint64_t wait_ns)
+{
+    return peer_call_all(partition_peer_node(own_shard()), nodes->numbers, nodes->count,
+                         &(struct peer_call){service, body, skein_deadline_in(wait_ns)});
 }
 
 PARTITION_SCENARIO(first_bytes, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     settle(ROOT_COUNT);
-    EXPECT_IS(SEND(""), -SKEIN_EPROTO);
-    /* Unknown services, those of layers that this node lacks, and requests that are cut short. */
-    for (const char *first = "\x02\xff\xa0\xb3\x01\x80\x90\x91\x92"; *first; first++)
+    /* Unknown services, and requests that are cut short. */
+    for (const char *first = "\x02\xff\x01\x80\x90\x91\x92"; *first; first++)
         EXPECT_IS(send_raw(first, 1), -SKEIN_EPROTO);
 
     EXPECT(SEND("\x01\xff\xff\xff\xff") > 0);
@@ -48,9 +62,9 @@ PARTITION_SCENARIO(first_bytes, {3, .manual = true}, SKEIN_PARTITION_RANGES)
     EXPECT_IS(SEND("\x90\xff\xff\xff\xff"), 0);
     EXPECT_IS(SEND("\x91\xff\xff\xff\xff"), 0);
     EXPECT_IS(SEND("\x92\xff\xff\xff\xff"), 0);
-    partitions_of(2)->options.serve_history = echo;
+    serve_on(2, PEER_HISTORY, echo);
     EXPECT_IS(SEND("\xa0xyz"), 3);
-    own_hooks(2)->serve_versions = echo;
+    serve_on(2, PEER_VERSIONS, echo);
     EXPECT_IS(SEND("\xb3xy"), 2);
 }
 
@@ -63,19 +77,18 @@ PARTITION_SCENARIO(all_nodes_without_a_leader, {3, .manual = true}, SKEIN_PARTIT
     set_running(3, false);
     sleep_ms(3000);
     node_list_add_cluster(&nodes, partitions_of(1)->options.root, own_shard()->map, 0);
-    struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_PRESENCE, bytes_borrow("", 1),
-                                         skein_deadline_in(SECOND_NS));
-    EXPECT(replies.count == 4 && !ask_replies_find(&replies, 5));
+    struct peer_replies replies = ask_all(&nodes, PEER_PRESENCE, bytes_borrow("", 1), SECOND_NS);
+    EXPECT(replies.count == 4 && !peer_replies_find(&replies, 5));
     for (uint32_t number = 1; number <= 4; number++) {
-        const struct ask_reply *reply = &replies.list[number - 1];
-        EXPECT(reply == ask_replies_find(&replies, number));
+        const struct peer_reply *reply = &replies.list[number - 1];
+        EXPECT(reply == peer_replies_find(&replies, number));
         if (t.nodes[number].running)
             EXPECT(reply->status == 0 &&
                    wire_load(reply->body.data, 8) == partitions_of(number)->stops.process);
         else
-            EXPECT(reply->status == -SKEIN_ENOLEADER && reply->body.count == 0);
+            EXPECT(reply->status == -SKEIN_ETIMEDOUT && reply->body.count == 0);
     }
-    ask_replies_deinit(&replies);
+    peer_replies_deinit(&replies);
     set_running(2, true);
     set_running(3, true);
 }
@@ -83,7 +96,7 @@ PARTITION_SCENARIO(all_nodes_without_a_leader, {3, .manual = true}, SKEIN_PARTIT
 static uint32_t hung_count;
 
 static int
-hang(void *owner, struct bytes request, struct wire_writer *reply)
+hang(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
     hung_count++;
     return skein_sleep(skein_deadline_in(20 * SECOND_NS));
@@ -103,23 +116,22 @@ ask_hung_and_late(uint32_t hung, uint32_t late)
     struct node_list nodes = {0};
     struct skein_scope scope;
     settle(ROOT_COUNT);
-    EXPECT_IS(ask_one(own_shard(), hung, ASK_HISTORY, (struct bytes){0}, soon()).status,
-              -SKEIN_EPROTO);
+    const struct peer_call call = {PEER_HISTORY, .deadline_ns = soon()};
+    EXPECT_IS(peer_call(partition_peer_node(own_shard()), hung, &call).status, -ESHUTDOWN);
     hung_count = 0;
-    partitions_of(hung)->options.serve_history = hang;
+    serve_on(hung, PEER_HISTORY, hang);
     set_running(late, false);
     skein_scope_init(&scope);
     EXPECT(skein_spawn(&scope, "start", start_main, &late, SKEIN_STACK_LARGE) == 0);
     node_list_add(&nodes, 2);
     node_list_add(&nodes, 3);
-    struct ask_replies replies = ask_all(own_shard(), &nodes, ASK_HISTORY, (struct bytes){0},
-                                         skein_deadline_in(10 * SECOND_NS));
+    struct peer_replies replies = ask_all(&nodes, PEER_HISTORY, (struct bytes){0}, 10 * SECOND_NS);
     skein_scope_join(&scope);
-    EXPECT_IS(ask_replies_find(&replies, hung)->status, -SKEIN_ENOLEADER);
+    EXPECT_IS(peer_replies_find(&replies, hung)->status, -SKEIN_ETIMEDOUT);
     EXPECT(hung_count == 1);
     /* It has answered that it lacks the service. */
-    EXPECT_IS(ask_replies_find(&replies, late)->status, -SKEIN_EPROTO);
-    ask_replies_deinit(&replies);
+    EXPECT_IS(peer_replies_find(&replies, late)->status, -ESHUTDOWN);
+    peer_replies_deinit(&replies);
 }
 
 PARTITION_SCENARIO(first_node_hangs, {3, .manual = true}, SKEIN_PARTITION_RANGES)

@@ -56,7 +56,7 @@ REPLICA_SCENARIO(edition_is_awaited, 3)
     begun_ms = clock_ms();
     for (uint32_t node = 1; node <= 3; node++)
         EXPECT(fence_raise(fixture_replica(cluster, node), 1, SKEIN_NEVER) == -SKEIN_EFORMAT);
-    EXPECT(clock_ms() == begun_ms && !control_side_send(leader, 3, "", 0));
+    EXPECT(clock_ms() == begun_ms);
 }
 
 /* The news that the last member is upgraded wakes the leader. */
@@ -74,25 +74,6 @@ REPLICA_SCENARIO(edition_rises_in_sleep, 3)
     fixture_inject(cluster, 3, 1, &out);
     sleep_ms(2 * FIXTURE_TICK_MS);
     EXPECT(replica_edition(leader).machine == 2);
-}
-
-static void
-count_bytes(void *sum, uint32_t from, struct bytes message)
-{
-    *(size_t *)sum += message.count;
-}
-
-REPLICA_SCENARIO(side_messages, 2)
-{
-    size_t sum = 0;
-    fixture_start_all(cluster);
-    struct replica *first = fixture_replica(cluster, 1), *second = fixture_replica(cluster, 2);
-    EXPECT(control_side_listen(second, count_bytes, &sum));
-    EXPECT(!control_side_listen(second, count_bytes, NULL));
-    EXPECT(control_side_send(first, 2, zeros, CONTROL_SIDE_BYTES_MAX));
-    EXPECT(!control_side_send(first, 2, zeros, CONTROL_SIDE_BYTES_MAX + 1));
-    sleep_ms(5);
-    EXPECT(sum == CONTROL_SIDE_BYTES_MAX && control_side_listen(second, NULL, NULL));
 }
 
 static int
