@@ -285,7 +285,7 @@ static inline bool
 kv_routes_by_first_argument(const struct kv_command *command)
 {
     return command->first_key == 1 && command->last_key == 1 && !command->find_keys &&
-           !(command->name[0] == 's' && command->name[1] == 'o');
+           command->special != KV_SPECIAL_SORT;
 }
 
 /* The two halves of the table, each in alphabetical order. */

@@ -9,7 +9,7 @@
 #include "skein/call.h"
 #include "skein/timer.h"
 
-/* Neither a new edition nor a peer's new version wakes a fiber. */
+/* Poll, because no event signals a new edition or a peer's new version. */
 #define POLL_NS UINT64_C(50000000)
 
 struct question {

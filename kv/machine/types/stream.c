@@ -26,10 +26,12 @@ kv_stream_id_step(struct stream_id *id, bool up)
 {
     if (kv_stream_id_compare(*id, up ? STREAM_ID_MAX : STREAM_ID_MIN) == 0)
         return false;
-    if (up)
-        id->ms += ++id->seq == 0;
-    else
-        id->ms -= id->seq-- == 0;
+    /* The sequence number wraps around, and carries into the milliseconds. */
+    if (up && id->seq == UINT64_MAX)
+        id->ms++;
+    else if (!up && id->seq == 0)
+        id->ms--;
+    id->seq = up ? id->seq + 1 : id->seq - 1;
     return true;
 }
 

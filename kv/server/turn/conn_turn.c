@@ -70,9 +70,10 @@ kv_turn_open_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_p
     return (int)turn->batch_count;
 }
 
-/* Returns as kv_turn_place_among_partitions. */
+/* Finds the batch for @unit, after ending the turn if that is full. The usual case of one partition
+ * is handled here. Returns as kv_turn_place_among_partitions. */
 static inline int
-place(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
+choose_batch(struct kv_conn *conn, struct kv_turn *turn, const struct kv_turn_unit *unit)
 {
     if (turn->count > 0 && turn->kind == KV_TURN_PLAIN) {
         if (kv_turn_has_room(conn, turn, unit, 1))
@@ -119,7 +120,7 @@ kv_turn_add(struct kv_conn *conn, struct kv_turn *turn, const struct kv_command 
     struct kv_turn_unit unit = {command, argv, argc, 4};
     for (uint32_t i = 0; i < argc; i++)
         unit.bytes += 4 + argv[i].count;
-    int at = place(conn, turn, &unit);
+    int at = choose_batch(conn, turn, &unit);
     if (at <= 0)
         return at < 0 ? at : KV_TURN_ALONE;
     struct kv_turn_entry entry = {.writes = command->kind == KV_WRITE,
@@ -140,7 +141,7 @@ kv_turn_add_multi(struct kv_conn *conn, struct kv_turn *turn, const struct kv_co
 {
     const struct kv_turn_unit unit = {.bytes = multi->batch.count, .multi = multi};
     skein_assert(multi->count > 0 && multi->count <= KV_CONN_BATCH_COMMANDS);
-    int at = place(conn, turn, &unit);
+    int at = choose_batch(conn, turn, &unit);
     if (at <= 0)
         return at < 0 ? at : KV_TURN_ALONE;
     struct kv_turn_entry entry = {

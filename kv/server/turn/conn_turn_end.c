@@ -63,6 +63,7 @@ summarize(const struct kv_conn *conn, const struct kv_turn *turn)
                                     turn->batch_count};
 }
 
+/* Sets aside the local replies since the first entry, to merge them with the entries' replies. */
 static void
 take_local_replies(struct kv_turn_end *ending)
 {
@@ -86,6 +87,7 @@ take_local_replies(struct kv_turn_end *ending)
     ending->local.count = bytes;
 }
 
+/* Adds the marks with which the leader refuses a whole batch that would reach a shared limit. */
 static void
 mark_batch(const struct kv_turn_summary *turn, struct kv_open_batch *batch,
            uint64_t allowance_bytes)
@@ -326,6 +328,8 @@ send_if_long(struct kv_conn *conn)
     return conn_buffer_pending(conn) > KV_CONN_PENDING_BYTES_MAX ? conn_output_send(conn) : 0;
 }
 
+/* The replies are looked at one by one only if they must be merged, counted as errors, or repeated.
+ * Usually a batch's replies go to the client as they are. */
 static int
 put_replies(struct kv_turn_end *ending)
 {
@@ -374,10 +378,43 @@ send_if_late(struct kv_conn *conn)
     return conn_output_send(conn);
 }
 
+/* Counts the calls, and limits the next turn if this one has read long values. */
+static void
+note_calls(const struct kv_turn_end *ending)
+{
+    struct kv_conn *conn = ending->conn;
+    const struct kv_turn *turn = ending->turn;
+    size_t read_bytes = 0;
+    for (uint32_t i = 0; i < turn->batch_count; i++) {
+        const struct replica_call *call = &ending->calls[i].call;
+        if (call->kind == REPLICA_READ)
+            read_bytes += call->reply.count;
+        conn->server->stats.failed_batches += call->status < 0;
+    }
+    conn->server->stats.batches += turn->batch_count;
+    conn->turns.entries_max = 0;
+    if (read_bytes >= LONG_READ_BYTES * turn->count)
+        conn->turns.entries_max = (uint16_t)(1 + TURN_REPLY_BYTES * turn->count / read_bytes);
+}
+
+static void
+begin_next_turn(struct kv_turn_end *ending, struct kv_turn *turn)
+{
+    skein_assert(!ending->repeat);
+    if (turn->entries != turn->first_entries)
+        mem_free(turn->entries);
+    wire_writer_deinit(&ending->local);
+    /* If this turn was itself a repetition and had to be divided again, keep the lower entry limit
+     * for the turns that follow, because they would probably be refused too. */
+    if (ending->repeated && turn->entries_max != KV_TURN_FIRST_TRY &&
+        ending->repeated_entries_max < turn->count)
+        turn->entries_max = ending->repeated_entries_max;
+    kv_turn_begin(turn, turn->entries_max);
+}
+
 int
 kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
 {
-    struct kv_server *server = conn->server;
     uint32_t count = turn->batch_count;
     if (count == 0)
         return 0;
@@ -385,37 +422,21 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     const struct kv_turn_summary summary = summarize(conn, turn);
     struct kv_turn_end ending = {conn, turn, calls, .plan = kv_turn_plan_of(&summary)};
     take_local_replies(&ending);
-    int refusal = kv_server_is_congested(server) ? -SKEIN_EBUSY : 0;
+    bool is_congested = kv_server_is_congested(conn->server);
+    /* Even a turn that is refused must empty the server's batches. */
     struct bytes commands = {.buf = take_batches(&ending, &summary)};
-    refusal = commands.buf ? refusal : -SKEIN_ENOMEM;
-    if (refusal == 0)
+    if (commands.buf && !is_congested)
         kv_turn_submit(&ending);
-    size_t read_bytes = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (calls[i].call.kind == REPLICA_READ)
-            read_bytes += calls[i].call.reply.count;
-        calls[i].call.status = refusal ? refusal : calls[i].call.status;
-        server->stats.failed_batches += calls[i].call.status < 0;
-    }
-    server->stats.batches += count;
-    conn->turns.entries_max = 0;
-    if (read_bytes >= LONG_READ_BYTES * turn->count)
-        conn->turns.entries_max = (uint16_t)(1 + TURN_REPLY_BYTES * turn->count / read_bytes);
+    else
+        kv_turn_refuse(&ending, commands.buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM);
+    note_calls(&ending);
     int rc = put_replies(&ending);
     conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);
     if (calls != &one)
         mem_free(calls);
-    if (turn->entries != turn->first_entries)
-        mem_free(turn->entries);
-    wire_writer_deinit(&ending.local);
-    /* If this turn was itself a repetition and had to be divided again, keep the lower entry limit
-     * for the turns that follow, because they would probably be refused too. */
-    if (ending.repeated && turn->entries_max != KV_TURN_FIRST_TRY &&
-        ending.repeated_entries_max < turn->count)
-        turn->entries_max = ending.repeated_entries_max;
-    kv_turn_begin(turn, turn->entries_max);
+    begin_next_turn(&ending, turn);
     return rc < 0 ? rc : send_if_late(conn);
 }
 

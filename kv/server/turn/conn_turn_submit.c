@@ -151,43 +151,65 @@ begin_writes(const struct kv_turn_end *ending, struct kv_abandon *abandon)
 }
 
 void
-kv_turn_submit(struct kv_turn_end *ending)
+kv_turn_refuse(struct kv_turn_end *ending, int status)
 {
-    struct kv_server *server = ending->conn->server;
-    const struct kv_turn *turn = ending->turn;
-    const struct kv_call *calls = ending->calls;
-    struct kv_measure measure;
-    struct kv_abandon abandon;
-    uint64_t begun_ns = ending->begun_ns = skein_coarse_now_ns();
-    uint32_t other_count = 0;
-    for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
-        other_count += turn->entries[i].batch != 0;
-    kv_measure_begin(&measure, begun_ns);
-    ending->is_traced = !measure.begun_ns || measure.span.record;
-    server->clients.waiting_count++;
-    ending->conn->is_popping = turn->traits & KV_TRAIT_POP;
-    ending->conn->has_steady_replies = !(turn->traits & KV_TRAIT_VARYING);
-    bool writes = begin_writes(ending, &abandon);
-    if (ending->conn->has_dropped_write) {
-        for (uint32_t i = 0; i < turn->batch_count; i++)
-            ending->calls[i].call.status = -SKEIN_ENOLEADER;
+    for (uint32_t i = 0; i < ending->turn->batch_count; i++)
+        ending->calls[i].call.status = status;
+}
+
+static void
+route_batches(struct kv_turn_end *ending)
+{
+    if (ending->conn->has_dropped_write) { /* no command may follow that (conn/abandon.h) */
+        kv_turn_refuse(ending, -SKEIN_ENOLEADER);
     } else if (ending->plan.route == KV_ROUTE_PLAIN) {
+        skein_assert(ending->turn->batch_count == 1);
         kv_turn_submit_batches(ending, ending->calls, 1);
         kv_turn_judge(ending, 0);
     } else {
         kv_turn_submit_to_partitions(ending);
     }
-    if (writes)
-        kv_abandon_end(&abandon);
-    ending->conn->is_popping = ending->conn->has_steady_replies = false;
-    server->clients.waiting_count--;
-    uint64_t ended_ns = skein_coarse_now_ns(), share_ns = (ended_ns - begun_ns) / turn->count;
+}
+
+/* The entries have run together, so the statistics give each an equal share of the time. */
+static void
+record_duration(const struct kv_turn_end *ending, uint64_t took_ns)
+{
+    struct kv_server *server = ending->conn->server;
+    const struct kv_turn *turn = ending->turn;
+    uint64_t share_ns = took_ns / turn->count;
     for (const struct kv_turn_entry *one = turn->entries; one < turn->entries + turn->count; one++)
         server->command_stats
             .rows[one->multi_count ? kv_stats_row(kv_turn_command_of(one)) : one->row]
             .took_ns += share_ns;
     for (uint32_t i = 0; i < turn->batch_count; i++)
-        kv_server_metrics_batch(server, calls[i].call.kind == REPLICA_WRITE, ended_ns - begun_ns);
-    kv_measure_end_batch(&measure, ending->conn, calls[0].call.command, other_count,
-                         calls[0].call.status, ended_ns);
+        kv_server_metrics_batch(server, ending->calls[i].call.kind == REPLICA_WRITE, took_ns);
+}
+
+void
+kv_turn_submit(struct kv_turn_end *ending)
+{
+    struct kv_conn *conn = ending->conn;
+    const struct kv_turn *turn = ending->turn;
+    const struct replica_call *first = &ending->calls[0].call;
+    struct kv_measure measure;
+    struct kv_abandon abandon;
+    uint64_t begun_ns = ending->begun_ns = skein_coarse_now_ns();
+    uint32_t other_count = 0; /* the entries outside the first batch */
+    for (uint32_t i = 1; turn->batch_count > 1 && i < turn->count; i++)
+        other_count += turn->entries[i].batch != 0;
+    kv_measure_begin(&measure, begun_ns);
+    ending->is_traced = !measure.begun_ns || measure.span.record;
+    conn->server->clients.waiting_count++;
+    conn->is_popping = turn->traits & KV_TRAIT_POP;
+    conn->has_steady_replies = !(turn->traits & KV_TRAIT_VARYING);
+    bool writes = begin_writes(ending, &abandon);
+    route_batches(ending);
+    if (writes)
+        kv_abandon_end(&abandon);
+    conn->is_popping = conn->has_steady_replies = false;
+    conn->server->clients.waiting_count--;
+    uint64_t ended_ns = skein_coarse_now_ns();
+    record_duration(ending, ended_ns - begun_ns);
+    kv_measure_end_batch(&measure, conn, first->command, other_count, first->status, ended_ns);
 }

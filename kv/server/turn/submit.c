@@ -1,4 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Submits batches to the partitions that own their slots. Each pass routes the pending calls by the
+ * current layout, dispatches them, and judges their results. A call whose keys have moved stays
+ * pending, and is routed again once there is a newer map. */
 #include "kv/server/turn/submit.h"
 
 #include <errno.h>
@@ -86,6 +89,7 @@ repeat_long_reads(struct kv_server *server, struct kv_call *calls, uint32_t coun
     }
 }
 
+/* An error is not definite if an earlier attempt may still be applied. */
 static void
 finish(struct kv_call *call, int status)
 {
@@ -102,10 +106,11 @@ route(const struct kv_layout *layout, struct kv_call *calls, uint32_t count)
 {
     int rc = -SKEIN_ENOTFOUND;
     for (struct kv_call *call = calls; call < calls + count; call++) {
-        const struct kv_part *part = call->is_pending ? kv_layout_find(layout, call->slots) : NULL;
-        if (!part) {
-            if (call->is_pending)
-                finish(call, -SKEIN_EMOVED);
+        if (!call->is_pending)
+            continue;
+        const struct kv_part *part = kv_layout_find(layout, call->slots);
+        if (!part) { /* a split has divided its slots */
+            finish(call, -SKEIN_EMOVED);
             continue;
         }
         call->part = *part;

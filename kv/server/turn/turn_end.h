@@ -16,6 +16,9 @@
  * The entries of a refused batch go into new turns when their place among the replies comes. Those
  * turns can be refused too, but each is smaller, and the refusal of a single entry is its reply.
  * An entry is never divided, and a write whose outcome is unknown is never repeated.
+ *
+ * In these files, `ending` is the state of the turn that is being ended, `repeat` holds the turn
+ * that repeats some of its entries, and a `place` is the index of an entry in its turn.
  */
 
 struct kv_turn_end {
@@ -54,6 +57,8 @@ const struct kv_command *kv_turn_command_of(const struct kv_turn_entry *entry);
 /* kv_turn_submit - make the calls. Afterwards each batch has replies or an error, or is to be
  * repeated. Suspends. */
 void kv_turn_submit(struct kv_turn_end *ending);
+/* kv_turn_refuse - fail all batches with @status, instead of submitting them. */
+void kv_turn_refuse(struct kv_turn_end *ending, int status);
 
 /* kv_turn_divide - have the entries of @batch repeated, in turns of a @piece_count-th the size. */
 void kv_turn_divide(struct kv_turn_end *ending, uint32_t batch, uint32_t piece_count);

@@ -1,6 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies committed entries to the state machine, and passes the replies to the waiting
- * requests. */
+/*
+ * Applies committed entries to the state machine, and passes the replies to the waiting requests.
+ *
+ * Invariants:
+ * 1. Entries are applied once each, in the order of the log.
+ * 2. An entry's effect depends only on its bytes and on the replicated state. Whether a request
+ *    waits for it on this node decides only whether a reply is built.
+ * 3. A request gets the reply of its own command, which its proposal's index and term and its own
+ *    ordinal identify.
+ */
 #include "base/audit_act.h"
 #include "base/mem.h"
 #include "base/mutation.h"
@@ -34,6 +42,11 @@
 
 #include <inttypes.h>
 
+/* What sessions_take and control_take return for a command that the state machine must execute. */
+#define MUST_EXECUTE 1
+/* About what an entry takes in the log besides its data. */
+#define ENTRY_OVERHEAD_BYTES 64u
+
 /* Keeps a reply in memory if its session did not store it, for example because it is too long. Only
  * the key-value store needs this, because its blocked clients must get replies of any length. The
  * store is recognized by its sequencer, which other state machines lack. */
@@ -50,6 +63,7 @@ hold_long_reply(struct replica *replica, struct bytes reply)
                      sessions->taken_id, sessions->taken_sequence, reply);
 }
 
+/* Frees @proposal. Its requests that are still unanswered are tried again if that is safe. */
 static void
 finish_proposal(struct replica *replica, struct proposal *proposal, int status)
 {
@@ -75,7 +89,7 @@ finish_proposal(struct replica *replica, struct proposal *proposal, int status)
  * decrease.
  */
 static struct proposal *
-claim(struct replica *replica, const struct raft_entry *entry)
+claim_proposal(struct replica *replica, const struct raft_entry *entry)
 {
     struct proposal *found = NULL;
     list_for_each_safe (link, &replica->proposals) {
@@ -93,6 +107,7 @@ claim(struct replica *replica, const struct raft_entry *entry)
     return found;
 }
 
+/* Returns the request that waits for command @ordinal, or NULL if its caller has given up. */
 static struct request *
 waiter_of(struct proposal *proposal, uint32_t ordinal)
 {
@@ -145,6 +160,33 @@ answer_inquiry(struct replica *replica, struct bytes command, struct request *wa
     out->count = 0;
 }
 
+/*
+ * Takes a command that is flagged as being in a session. Control commands and renewals only share
+ * that encoding, so @in_session is cleared for them. **Returns** MUST_EXECUTE, with the command
+ * unwrapped; 0, with the reply in @out_kept, as for a retry; or the command's error.
+ */
+static int
+take_session_command(struct replica *replica, struct replica_command *command, bool *in_session,
+                     struct bytes *out_kept)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct sessions *sessions = replica->sessions;
+    if (control_is(command->data)) {
+        *in_session = false;
+        return control_take(replica, command, out_kept);
+    }
+    if (replica->edition.log >= REPLICA_EDITION_RENEWALS && sessions_is_renewal(command->data)) {
+        *in_session = false;
+        *out_kept = sessions_renew(sessions, command->data, command->time_ms);
+        return 0;
+    }
+    if (replica->edition.log >= REPLICA_EDITION_COMPARES) {
+        sessions_compare(sessions, ops->head_bytes);
+        sessions_set_resolver(sessions, ops->resolver);
+    }
+    return sessions_take(sessions, command->data, command->time_ms, &command->data, out_kept);
+}
+
 /* Applies one command of an entry, and replies to @waiter, if any. @stamp holds the number that was
  * logged with the command. */
 static void
@@ -156,12 +198,11 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
     struct bytes kept = {0}, whole = command->data;
     /* An offline tool that replays the log has no Raft core, and records no outcomes. */
     bool records = stamp->number && replica->raft;
-    int rc = 1;
-    if (in_session && inquiry_is(command->data)) {
-        answer_inquiry(replica, command->data, waiter);
-        return;
-    }
     if (in_session) {
+        if (inquiry_is(command->data)) {
+            answer_inquiry(replica, command->data, waiter);
+            return;
+        }
         replica->sessions->knows_serial = replica->edition.log >= REPLICA_EDITION_SERIAL;
         replica->sessions->knows_borrowed = replica->edition.log >= REPLICA_EDITION_BORROWED;
     }
@@ -171,49 +212,33 @@ apply_one(struct replica *replica, struct replica_command *command, bool in_sess
             outcomes_record(replica, *stamp, ordinal, &kept);
         return;
     }
-    if (in_session && control_is(command->data)) {
-        rc = control_take(replica, command, &kept);
-        in_session = false;
-    }
-    if (in_session && replica->edition.log >= REPLICA_EDITION_RENEWALS &&
-        sessions_is_renewal(command->data)) {
-        kept = sessions_renew(replica->sessions, command->data, command->time_ms);
+    int rc = in_session ? take_session_command(replica, command, &in_session, &kept) : MUST_EXECUTE;
+    struct bytes reply = kept;
+    bool has_reply = rc == 0;
+    if (rc == MUST_EXECUTE) {
+        /* Without a waiter, the reply is needed only for a retry or an inquiry. */
+        command->is_spare = records && !waiter && !in_session && !ops->replies_only_to_callers;
+        has_reply = waiter || in_session || command->is_spare;
+        ops->apply(replica->machine, command, has_reply ? out : NULL);
+        if (persist_machine_failed(replica)) {
+            out->count = 0;
+            return; /* the replica has halted, which ends this request along with all others */
+        }
         rc = 0;
-        in_session = false;
+        reply = bytes_borrow(out->data, out->count);
+        if (audit_is_on())
+            audit_execute(replica, ordinal, whole, command->data, waiter, reply);
+        if (in_session) {
+            sessions_keep(replica->sessions, reply.data, reply.count);
+            hold_long_reply(replica, reply);
+        }
     }
-    if (in_session && replica->edition.log >= REPLICA_EDITION_COMPARES) {
-        sessions_compare(replica->sessions, ops->head_bytes);
-        sessions_set_resolver(replica->sessions, ops->resolver);
-    }
-    if (in_session)
-        rc = sessions_take(replica->sessions, command->data, command->time_ms, &command->data,
-                           &kept);
-    command->is_spare = records && !waiter && !in_session && !ops->replies_only_to_callers;
-    bool builds_reply = waiter || in_session || command->is_spare;
-    if (rc == 1)
-        ops->apply(replica->machine, command, builds_reply ? out : NULL);
-    if (rc == 1 && persist_machine_failed(replica)) {
-        out->count = 0;
-        return; /* the replica has halted, which ends this request along with all others */
-    }
-    if (audit_is_on() && rc == 1)
-        audit_execute(replica, ordinal, whole, command->data, waiter,
-                      bytes_borrow(out->data, out->count));
-    if (rc == 1 && in_session)
-        sessions_keep(replica->sessions, out->data, out->count);
-    if (rc == 1 && in_session)
-        hold_long_reply(replica, bytes_borrow(out->data, out->count));
-    if (records) {
-        const struct bytes reply = rc == 1 ? bytes_borrow(out->data, out->count) : kept;
-        /* Record a write even if it has no reply. Otherwise an inquiry would find nothing, and the
-         * write would be sent again. */
-        bool has_reply = rc == 1 ? builds_reply : rc == 0;
+    /* Record a write even if it has no reply. Otherwise an inquiry would find nothing, and the
+     * write would be sent again. */
+    if (records)
         outcomes_record(replica, *stamp, ordinal, has_reply ? &reply : NULL);
-    }
-    if (waiter && rc == 1)
-        request_finish(replica, waiter, 0, out->data, out->count);
-    else if (waiter)
-        request_finish(replica, waiter, rc, kept.data, kept.count);
+    if (waiter)
+        request_finish(replica, waiter, rc, reply.data, reply.count);
     bytes_unref(&kept);
     out->count = 0;
 }
@@ -228,11 +253,24 @@ apply_fail_unreadable(struct replica *replica, const struct raft_entry *entry)
               replica->host->data_dir, entry->index);
 }
 
+/* Log time never goes back, even if a leader's clock has. The log clock is behind the entry when
+ * the log is replayed after a restart. */
+static void
+advance_log_time(struct replica *replica, uint64_t time_ms)
+{
+    if (time_ms > replica->log_time_ms)
+        replica->log_time_ms = time_ms;
+    if (time_ms > replica->clock.time_ms)
+        log_clock_see(&replica->clock, time_ms, skein_now_ns());
+    if (replica->sessions->stats.borrowed_count > 0)
+        sessions_sweep(replica->sessions, replica->log_time_ms);
+}
+
 static void
 apply_commands(struct replica *replica, const struct raft_entry *entry, struct proposal *proposal)
 {
     struct entry_reader reader;
-    if (entry->data.count == 0)
+    if (entry->data.count == 0) /* a new leader's first entry */
         return;
     if (entry_is_word(entry->data)) {
         edition_apply(replica, entry);
@@ -242,14 +280,7 @@ apply_commands(struct replica *replica, const struct raft_entry *entry, struct p
         apply_fail_unreadable(replica, entry);
         return;
     }
-    if (reader.time_ms > replica->log_time_ms)
-        replica->log_time_ms = reader.time_ms;
-    /* Advance the log clock if the entry is ahead of it, as when the log is replayed after a
-     * restart. */
-    if (reader.time_ms > replica->clock.time_ms)
-        log_clock_see(&replica->clock, reader.time_ms, skein_now_ns());
-    if (replica->sessions->stats.borrowed_count > 0)
-        sessions_sweep(replica->sessions, replica->log_time_ms);
+    advance_log_time(replica, reader.time_ms);
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     bool has_timer = proposal && proposal->has_timer;
     uint64_t begun_ns = upgrade || has_timer ? skein_now_ns() : 0;
@@ -321,69 +352,99 @@ prepare_entry(struct replica *replica, const struct raft_entry *entry)
     return replica->phase != REPLICA_FAILED;
 }
 
+/* Tells everything that follows the log about an applied entry. */
+static void
+note_applied(struct replica *replica, const struct raft_entry *entry, struct proposal *proposal)
+{
+    replica->applied_index = entry->index;
+    replica->applied_term = entry->term;
+    replica->entries_applied++;
+    if (audit_is_on())
+        audit_note(replica, AUDIT_APPLY, false);
+    audit_act(AUDIT_ACT_APPLIED, replica, entry, 0);
+    raft_applied(replica->raft, entry->index);
+    recorder_add(replica, entry);
+    if (replica->fence.tap)
+        replica->fence.tap->on_entry(replica->fence.tap, entry);
+    if (proposal) {
+        propose_answered(replica, proposal);
+        finish_proposal(replica, proposal, -SKEIN_EUNKNOWN);
+    }
+    checkpoint_note_applied(replica, entry->index, entry->data.count + ENTRY_OVERHEAD_BYTES);
+    if (replica->fatal.count > 0)
+        fatal_forget_passed(replica);
+}
+
+enum entry_fate { ENTRY_APPLIED, ENTRY_POSTPONED, ENTRY_HALTED };
+
+/* Applies @entry, or postpones it and the others of the @left_count to the backlog. A crash between
+ * fatal_enter and fatal_leave is blamed on this entry (fatal.h). */
+static enum entry_fate
+apply_entry(struct replica *replica, const struct raft_entry *entry, size_t left_count,
+            uint64_t turn_end_ns)
+{
+    if (fatal_watches(replica, entry))
+        fatal_check(replica, entry);
+    if (backlog_takes(replica, entry, left_count, turn_end_ns))
+        return ENTRY_POSTPONED;
+    fatal_enter(replica, entry);
+    if (!prepare_entry(replica, entry)) {
+        fatal_leave(replica);
+        return ENTRY_HALTED;
+    }
+    /* Stop if the replica was quarantined, or a save began, while the entry was being prepared. No
+     * part of the entry has been applied yet. */
+    if ((replica_is_halted(replica) || replica_is_held(replica)) &&
+        backlog_takes(replica, entry, left_count, turn_end_ns)) {
+        fatal_leave(replica);
+        return ENTRY_POSTPONED;
+    }
+    skein_assert(entry->index == replica->applied_index + 1); /* invariant 1 */
+    skein_assert(entry->term >= replica->applied_term);
+    struct proposal *proposal = claim_proposal(replica, entry);
+    skein_assert(!proposal || proposal->index == entry->index); /* invariant 3 */
+    if (raft_entry_is_config(entry->type))
+        apply_config(replica, entry);
+    else if (entry->type == RAFT_ENTRY_NORMAL && !replica->host->options.witness)
+        apply_commands(replica, entry, proposal);
+    fatal_leave(replica);
+    /* A quarantined replica skips the remaining entries, because a copy will replace its state. */
+    if (replica_is_halted(replica))
+        return ENTRY_HALTED;
+    note_applied(replica, entry, proposal);
+    return ENTRY_APPLIED;
+}
+
+/* Resumes the requests that have waited for the log to be applied: writes behind a fence or a
+ * script, the attempts of blocked clients, and reads. */
+static void
+resume_requests(struct replica *replica)
+{
+    bool has_held_writes = replica->fence.holds_writes || replica->resolve_waits;
+    if ((has_held_writes && !list_is_empty(&replica->queue)) ||
+        !list_is_empty(&replica->sequence.held))
+        replica_signal(replica);
+    apply_reads(replica);
+}
+
 void
 apply_entries(struct replica *replica, const struct raft_entry *entries, size_t count)
 {
     uint64_t turn_end_ns = count > 0 ? backlog_turn_end_ns(replica) : 0;
     for (size_t i = 0; i < count && replica->phase != REPLICA_FAILED; i++) {
-        const struct raft_entry *entry = &entries[i];
-        if (fatal_watches(replica, entry))
-            fatal_check(replica, entry);
-        if (backlog_takes(replica, entry, count - i, turn_end_ns))
-            break;
-        fatal_enter(replica, entry);
-        if (!prepare_entry(replica, entry)) {
-            fatal_leave(replica);
+        enum entry_fate fate = apply_entry(replica, &entries[i], count - i, turn_end_ns);
+        if (fate == ENTRY_HALTED)
             return;
-        }
-        /* Stop if the replica was quarantined, or a save began, while the entry was being prepared.
-         * No part of the entry has been applied yet. */
-        if ((replica_is_halted(replica) || replica_is_held(replica)) &&
-            backlog_takes(replica, entry, count - i, turn_end_ns)) {
-            fatal_leave(replica);
+        if (fate == ENTRY_POSTPONED)
             break;
-        }
-        skein_assert(entry->index == replica->applied_index + 1);
-        skein_assert(entry->term >= replica->applied_term);
-        struct proposal *proposal = claim(replica, entry);
-        if (raft_entry_is_config(entry->type))
-            apply_config(replica, entry);
-        else if (entry->type == RAFT_ENTRY_NORMAL && !replica->host->options.witness)
-            apply_commands(replica, entry, proposal);
-        fatal_leave(replica);
-        /* A quarantined replica skips the remaining entries, because a copy will replace its
-         * state. */
-        if (replica_is_halted(replica))
-            return;
-        replica->applied_index = entry->index;
-        replica->applied_term = entry->term;
-        replica->entries_applied++;
-        if (audit_is_on())
-            audit_note(replica, AUDIT_APPLY, false);
-        audit_act(AUDIT_ACT_APPLIED, replica, entry, 0);
-        raft_applied(replica->raft, entry->index);
-        recorder_add(replica, entry);
-        if (replica->fence.tap)
-            replica->fence.tap->on_entry(replica->fence.tap, entry);
-        if (proposal) {
-            propose_answered(replica, proposal);
-            finish_proposal(replica, proposal, -SKEIN_EUNKNOWN);
-        }
-        checkpoint_note_applied(replica, entry->index, entry->data.count + 64);
-        if (replica->fatal.count > 0)
-            fatal_forget_passed(replica);
     }
     if (replica->parking.has_released && replica->phase != REPLICA_FAILED)
         txn_unpark(replica);
+    /* Do not keep the memory of one long reply for good. */
     if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
         wire_writer_deinit(&replica->host->reply);
-    if (count > 0 && (replica->fence.holds_writes || replica->resolve_waits) &&
-        !list_is_empty(&replica->queue))
-        replica_signal(replica);
-    if (count > 0 && !list_is_empty(&replica->sequence.held))
-        replica_signal(replica);
     if (count > 0)
-        apply_reads(replica);
+        resume_requests(replica);
 }
 
 /* Applies a configuration entry without a Raft core, by the rules of apply_config: an undecodable

@@ -1,5 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the raft core wants done: messages, one log write, entries to apply, reads that are settled.
+/*
+ * Carries out the Raft core's work. Each Ready (raft/raft.h) passes three steps in this order: its
+ * messages are sent, its log write is begun, and its committed entries are applied. The followers'
+ * disks and this node's disk thus work while the state machine does.
+ *
+ * Invariants:
+ * 1. An acknowledgement or a vote promises durability, so it takes effect only after its write.
+ * 2. Writes reach the log in order. While one is held because the log's queue is full, no further
+ *    Ready is taken.
  */
 #include "base/mem.h"
 #include "disk/explain.h"
@@ -26,10 +34,12 @@
 
 #include <inttypes.h>
 
-/* Taken in one turn; then other groups have theirs. */
+/* The most Readies that a Raft group gets in one turn, so that the other groups need not wait. */
 #define TURN_READIES 8u
 
-/* A snapshot leaves behind its file. */
+/* ---- send ---- */
+
+/* A snapshot message is sent only after its file has been transferred. */
 static void
 send_message(struct replica *replica, const struct raft_message *message)
 {
@@ -42,6 +52,27 @@ send_message(struct replica *replica, const struct raft_message *message)
 }
 
 static void
+send_messages(struct replica *replica, const struct raft_message *messages, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (!read_round_spares(replica, &messages[i]))
+            send_message(replica, &messages[i]);
+}
+
+static void
+send_ready(struct replica *replica, const struct raft_ready *ready)
+{
+    send_messages(replica, ready->messages, ready->message_count);
+    /* Send entries before writing them locally, because a follower's write takes longer (Raft
+     * thesis, 10.2.1). If other groups could share the message, it leaves when the round ends. */
+    if (ready->entry_count > 0 && !wave_is_on(replica->host))
+        outbox_flush(replica->host);
+}
+
+/* ---- persist: beginning a write ---- */
+
+/* The log calls this outside the driver, so it leaves the Raft core to ready_complete. */
+static void
 on_durable(struct wal_write *write, int status)
 {
     struct durable_write *done = write->owner;
@@ -52,15 +83,6 @@ on_durable(struct wal_write *write, int status)
     replica_signal(done->replica);
 }
 
-/* The log has room again, maybe: whoever waits for it has another try. */
-static void
-signal_held(struct host *host)
-{
-    struct skein_list *first;
-    while ((first = list_pop_front(&host->driver->held)))
-        replica_signal(LIST_ENTRY(first, struct replica, writes.held_link));
-}
-
 static void
 free_write(struct durable_write *write)
 {
@@ -69,10 +91,9 @@ free_write(struct durable_write *write)
 }
 
 static void
-submit(struct replica *replica, struct durable_write *write)
+submit_write(struct replica *replica, struct durable_write *write)
 {
-    /* Writes reach the log in order, so none may overtake one that waits for room. */
-    skein_assert(!replica->writes.held || replica->writes.held == write);
+    skein_assert(!replica->writes.held || replica->writes.held == write); /* invariant 2 */
     int rc = wal_submit(replica->host->wal, &write->write);
     if (rc == -SKEIN_EAGAIN) {
         replica->writes.held = write;
@@ -93,6 +114,87 @@ submit(struct replica *replica, struct durable_write *write)
         replica->writes.moved_ns = skein_now_ns();
 }
 
+/* Takes over from @ready what the write needs until it is durable. The rest is freed sooner, while
+ * it is still in the processor's cache, and the next group's turn reuses that memory. */
+static void
+begin_write(struct replica *replica, struct raft_ready *ready, uint32_t linger_ns)
+{
+    struct durable_write *write = mem_alloc(sizeof *write);
+    struct raft_ready *own = &write->ready;
+    write->replica = replica;
+    write->link = (struct skein_list){0};
+    write->status = 0;
+    raft_ready_move_append(ready, own);
+    /* invariant 1 */
+    skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
+    write->write =
+        (struct wal_write){.group = replica->log_group,
+                           .hard_state = own->hard_state_changed ? &own->hard_state : NULL,
+                           .snapshot = own->snapshot.index ? &own->snapshot : NULL,
+                           .entries = own->entries,
+                           .entry_count = own->entry_count,
+                           .sync = own->must_sync,
+                           .linger_ns = linger_ns,
+                           .on_durable = on_durable,
+                           .owner = write};
+    submit_write(replica, write);
+}
+
+/* Advances the log clock past these entries, so that log time does not go back if this node becomes
+ * the leader before it has applied them. */
+static void
+note_log_times(struct replica *replica, const struct raft_ready *ready)
+{
+    uint64_t now_ns = ready->entry_count ? skein_now_ns() : 0;
+    for (size_t i = 0; i < ready->entry_count; i++)
+        if (ready->entries[i].type == RAFT_ENTRY_NORMAL)
+            log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
+}
+
+static void
+persist_ready(struct replica *replica, struct raft_ready *ready, bool has_partner)
+{
+    if (ready->snapshot.index != 0)
+        load_begin(replica, &ready->snapshot);
+    if (ready->entry_count > 0 && replica_is_leader(replica))
+        commit_notice_on_entries(replica);
+    note_log_times(replica, ready);
+    backlog_note_logged(replica, ready->entries, ready->entry_count);
+    if (!ready->has_append)
+        return;
+    /* The write may wait briefly for other groups' entries, with which it then shares a sync. */
+    uint32_t linger_ns = ready->entry_count > 0 ? wave_on_entries(replica) : 0;
+    begin_write(replica, ready, has_partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
+}
+
+/* ---- persist: completing a write ---- */
+
+/* Wakes every replica whose write is held, because the log's queue may have space again. */
+static void
+signal_held(struct host *host)
+{
+    struct skein_list *first;
+    while ((first = list_pop_front(&host->driver->held)))
+        replica_signal(LIST_ENTRY(first, struct replica, writes.held_link));
+}
+
+/* Releases the responses that have waited for this write (invariant 1). A leader acknowledges its
+ * own entries in the same way, so it counts towards a majority only once they are on its disk. */
+static void
+release_responses(struct replica *replica, struct raft_ready *ready)
+{
+    for (size_t i = 0; i < ready->response_count; i++) {
+        struct raft_message *response = &ready->responses[i];
+        if (response->to != replica->host->raft_id) {
+            send_message(replica, response);
+            continue;
+        }
+        raft_step(replica->raft, response);
+        if (audit_is_on())
+            audit_raft_stepped(replica, response);
+    }
+}
+
 static void
 finish_write(struct replica *replica, struct durable_write *write)
 {
@@ -106,19 +208,12 @@ finish_write(struct replica *replica, struct durable_write *write)
         timing_synced(replica, ready->entries[ready->entry_count - 1].index,
                       replica->writes.moved_ns);
     }
-    if (audit_is_on() && write->status == 0 && write->write.sync)
-        audit_raft_synced(replica, ready);
-    for (size_t i = 0; write->status == 0 && i < ready->response_count; i++) {
-        struct raft_message *response = &ready->responses[i];
-        if (response->to != replica->host->raft_id) {
-            send_message(replica, response);
-            continue;
-        }
-        raft_step(replica->raft, response);
-        if (audit_is_on())
-            audit_raft_stepped(replica, response);
-    }
-    if (write->status < 0) {
+    if (write->status == 0) {
+        if (audit_is_on() && write->write.sync)
+            audit_raft_synced(replica, ready);
+        release_responses(replica, ready);
+    } else {
+        /* After a failed sync, the disk's content is unknown, so the write is never retried. */
         char why[512];
         disk_explain(write->status, "no more writes are acknowledged, because a write failed in",
                      replica->host->wal_dir, why);
@@ -136,7 +231,7 @@ ready_complete(struct replica *replica)
         finish_write(replica, LIST_ENTRY(list_pop_front(&replica->writes.durable),
                                          struct durable_write, link));
     if (replica->writes.held && replica->phase != REPLICA_FAILED)
-        submit(replica, replica->writes.held);
+        submit_write(replica, replica->writes.held);
 }
 
 void
@@ -152,42 +247,9 @@ ready_drop_writes(struct replica *replica)
     signal_held(replica->host);
 }
 
-/* The log time of what others stamped: this node stamps nothing below it when it leads. */
-static void
-note_stamps(struct replica *replica, const struct raft_ready *ready)
-{
-    uint64_t now_ns = ready->entry_count ? skein_now_ns() : 0;
-    for (size_t i = 0; i < ready->entry_count; i++)
-        if (ready->entries[i].type == RAFT_ENTRY_NORMAL)
-            log_clock_see(&replica->clock, entry_time_ms(ready->entries[i].data), now_ns);
-}
+/* ---- apply ---- */
 
-/* Takes over from @ready what the write needs until it is durable. The rest is freed sooner, while
- * it is still in the processor's cache, and the next group's turn reuses that memory. */
-static void
-begin_write(struct replica *replica, struct raft_ready *ready, uint32_t linger_ns)
-{
-    struct durable_write *write = mem_alloc(sizeof *write);
-    struct raft_ready *own = &write->ready;
-    write->replica = replica;
-    write->link = (struct skein_list){0};
-    write->status = 0;
-    raft_ready_move_append(ready, own);
-    /* Responses promise durability. */
-    skein_assert(own->must_sync || (own->entry_count == 0 && own->response_count == 0));
-    write->write =
-        (struct wal_write){.group = replica->log_group,
-                           .hard_state = own->hard_state_changed ? &own->hard_state : NULL,
-                           .snapshot = own->snapshot.index ? &own->snapshot : NULL,
-                           .entries = own->entries,
-                           .entry_count = own->entry_count,
-                           .sync = own->must_sync,
-                           .linger_ns = linger_ns,
-                           .on_durable = on_durable,
-                           .owner = write};
-    submit(replica, write);
-}
-
+/* Gives each batch of reads the index that the leader has confirmed for it (ReadIndex). */
 static void
 settle_reads(struct replica *replica, const struct raft_ready *ready)
 {
@@ -204,7 +266,24 @@ settle_reads(struct replica *replica, const struct raft_ready *ready)
 }
 
 static void
-announce(struct replica *replica)
+apply_ready(struct replica *replica, const struct raft_ready *ready)
+{
+    if (ready->apply_count > 0) {
+        uint64_t last_index = ready->apply[ready->apply_count - 1].index;
+        skein_assert(last_index + 1 == ready->apply->index + ready->apply_count); /* no gaps */
+        timing_committed(replica, last_index);
+    }
+    /* While a snapshot is being loaded, the entries wait for it. */
+    if (!load_holds(replica, ready->apply, ready->apply_count))
+        apply_entries(replica, ready->apply, ready->apply_count);
+    settle_reads(replica, ready);
+}
+
+/* ---- taking Readies ---- */
+
+/* Logs the new role or leader, and reconsiders the requests that wait for the former leader. */
+static void
+on_leader_changed(struct replica *replica)
 {
     uint64_t leader = raft_leader(replica->raft);
     replica->leader_since_ns = skein_now_ns();
@@ -220,62 +299,44 @@ announce(struct replica *replica)
         replica_signal(replica);
 }
 
-/* Returns whether the links and the log should run before the next one is taken. */
+/* Returns whether the links and the log should run before the next Ready is taken. */
 static bool
-take_one(struct replica *replica)
+handle_ready(struct replica *replica)
 {
     struct raft_ready ready;
     raft_take_ready(replica->raft, &ready);
     if (audit_is_on())
         audit_raft_taken(replica, &ready);
     bool has_partner = ready.entry_count > 0 && partner_on_entry(replica, ready.entries);
-    for (size_t i = 0; i < ready.message_count; i++)
-        if (!read_round_spares(replica, &ready.messages[i]))
-            send_message(replica, &ready.messages[i]);
-    /* The way over a follower's disk is the longer one: it begins first (thesis, 10.2.1), unless
-     * other groups could share the message. */
-    if (ready.entry_count > 0 && !wave_is_on(replica->host))
-        outbox_flush(replica->host);
-    if (ready.snapshot.index != 0)
-        load_begin(replica, &ready.snapshot);
-    if (ready.entry_count > 0 && replica_is_leader(replica))
-        commit_notice_on_entries(replica);
-    note_stamps(replica, &ready);
-    backlog_note_logged(replica, ready.entries, ready.entry_count);
-    if (ready.has_append) {
-        uint32_t linger_ns = ready.entry_count > 0 ? wave_on_entries(replica) : 0;
-        begin_write(replica, &ready, has_partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
-    }
+    send_ready(replica, &ready);
+    persist_ready(replica, &ready, has_partner);
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&ready);
         return false;
     }
-    if (ready.apply_count > 0) {
-        uint64_t last_index = ready.apply[ready.apply_count - 1].index;
-        skein_assert(last_index + 1 == ready.apply->index + ready.apply_count);
-        timing_committed(replica, last_index);
-    }
-    if (!load_holds(replica, ready.apply, ready.apply_count))
-        apply_entries(replica, ready.apply, ready.apply_count);
-    settle_reads(replica, &ready);
+    apply_ready(replica, &ready);
     bool has_new_leader = ready.leader_changed, is_apply_deferred = ready.apply_deferred;
     raft_ready_deinit(&ready);
     if (has_new_leader)
-        announce(replica);
+        on_leader_changed(replica);
     return is_apply_deferred;
+}
+
+static bool
+may_take_ready(const struct replica *replica)
+{
+    return replica->phase != REPLICA_FAILED && !replica->writes.held; /* invariant 2 */
 }
 
 bool
 ready_send(struct replica *replica)
 {
     const struct raft_message *messages;
-    if (replica->phase == REPLICA_FAILED || replica->writes.held)
+    if (!may_take_ready(replica))
         return false;
     size_t count = raft_take_messages(replica->raft, &messages);
-    for (size_t i = 0; i < count; i++)
-        if (!read_round_spares(replica, &messages[i]))
-            send_message(replica, &messages[i]);
-    if (count)
+    send_messages(replica, messages, count);
+    if (count > 0)
         replica->reads.beat_for_all = false;
     return !raft_has_ready(replica->raft);
 }
@@ -284,11 +345,10 @@ void
 ready_take(struct replica *replica)
 {
     for (uint32_t i = 0; i < TURN_READIES; i++) {
-        if (replica->phase == REPLICA_FAILED || replica->writes.held ||
-            !raft_has_ready(replica->raft))
+        if (!may_take_ready(replica) || !raft_has_ready(replica->raft))
             return;
-        if (take_one(replica))
+        if (handle_ready(replica))
             break;
     }
-    replica_signal(replica);
+    replica_signal(replica); /* the rest follows in the next round */
 }

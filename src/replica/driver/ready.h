@@ -20,13 +20,13 @@ struct durable_write {
 
 struct replica;
 
-/* ready_take - take Readies until there is none, or enough for one turn: the group is signalled
- * again. */
+/* ready_take - send, persist and apply the Raft core's Readies. If work remains at the end of the
+ * turn, the replica is signalled for another. */
 void ready_take(struct replica *replica);
-/* ready_send - what the core has to say and nothing else (a beat, its answer) is said at once,
- * without a turn. Returns whether nothing is left to be done: else the group needs one. */
+/* ready_send - a fast path for when the core has only short messages, such as heartbeats.
+ * **Returns** false if it has other work, for which the replica needs a turn. */
 bool ready_send(struct replica *replica) SKEIN_MUST_CHECK;
-/* ready_complete - step what became durable. */
+/* ready_complete - release the responses of the writes that have become durable. */
 void ready_complete(struct replica *replica);
 /* ready_drop_writes - free the writes that the log does not have, just before @replica is freed. */
 void ready_drop_writes(struct replica *replica);

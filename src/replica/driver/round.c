@@ -1,5 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One round of the driver for one host: ticks, messages, and a turn for each group with work. */
+/*
+ * One round of the driver for one host. It runs the tick if that is due, steps the messages that
+ * have arrived, gives a turn to each Raft group that has work, and sends what all of that produced.
+ * Messages and log writes of one round are thus batched without any timer.
+ */
+#include "base/amount.h"
 #include "core/housekeeping.h"
 #include "peer/durations.h"
 #include "replica/apply/internal.h"
@@ -61,43 +66,66 @@ may_sleep(struct replica *replica, uint64_t now_ns)
            !state_copy_is_busy(replica, now_ns) && !migration_is_pending(replica);
 }
 
+/* Advances the Raft core's timers, which decide on elections and heartbeats. */
+static void
+tick_raft(struct replica *replica, uint64_t now_ns)
+{
+    if (replica->host->options.lease_drift_ppm)
+        raft_clock(replica->raft, skein_boot_ns());
+    beat_tick_group(replica, now_ns);
+    silence_tick_group(replica, now_ns);
+    state_copy_tick(replica, now_ns);
+    if (busy_tick(replica, now_ns))
+        return;
+    /* Do not tick a follower that is loading its state machine. It could not serve as leader, so it
+     * leaves elections to the others. */
+    if (!replica->load || load_is_early(replica) || raft_role(replica->raft) != RAFT_FOLLOWER)
+        raft_tick(replica->raft);
+}
+
+/* Looks after the reads and forwarded requests whose answer is overdue. */
+static void
+tick_requests(struct replica *replica, uint64_t now_ns)
+{
+    reads_tick(replica, now_ns);
+    read_round_on_tick(replica);
+    log_hold_tick(replica);
+    forward_tick(replica, now_ns);
+    follower_reads_review(replica);
+    read_report_tick(replica);
+}
+
+/* Advances the slow work: changes of members, of the leader and of the edition, and recovery. */
+static void
+tick_maintenance(struct replica *replica, uint64_t now_ns)
+{
+    members_follow(replica, now_ns);
+    members_turn(replica, now_ns);
+    status_msg_yield(replica, now_ns);
+    stall_tick(replica, now_ns);
+    loading_tick(replica);
+    if (replica->fatal.halted_index)
+        fatal_tick(replica, now_ns);
+    edition_tick(replica, now_ns);
+    txn_unpark(replica);
+    if (load_wanted(replica))
+        snapshot_receive_signal(replica);
+}
+
 static void
 tick_replica(struct replica *replica, uint64_t now_ns)
 {
-    if (replica->raft) {
-        if (replica->host->options.lease_drift_ppm)
-            raft_clock(replica->raft, skein_boot_ns());
-        beat_tick_group(replica, now_ns);
-        silence_tick_group(replica, now_ns);
-        state_copy_tick(replica, now_ns);
-        /* Do not tick a follower that is loading its state machine. It could not serve as leader,
-         * so it leaves elections to the others. */
-        if (!busy_tick(replica, now_ns) &&
-            (!replica->load || load_is_early(replica) || raft_role(replica->raft) != RAFT_FOLLOWER))
-            raft_tick(replica->raft);
-        reads_tick(replica, now_ns);
-        read_round_on_tick(replica);
-        log_hold_tick(replica);
-        forward_tick(replica, now_ns);
-        follower_reads_review(replica);
-        read_report_tick(replica);
-        members_follow(replica, now_ns);
-        members_turn(replica, now_ns);
-        status_msg_yield(replica, now_ns);
-        stall_tick(replica, now_ns);
-        loading_tick(replica);
-        if (replica->fatal.halted_index)
-            fatal_tick(replica, now_ns);
-        edition_tick(replica, now_ns);
-        txn_unpark(replica);
-        if (load_wanted(replica))
-            snapshot_receive_signal(replica);
+    skein_assert(replica->awake);
+    if (replica->raft) { /* there is none before the bootstrap */
+        tick_raft(replica, now_ns);
+        tick_requests(replica, now_ns);
+        tick_maintenance(replica, now_ns);
     }
     request_expire(replica, now_ns);
     if (replica->awaits)
         driver_note_awaiting(replica);
-    bool more = replica->raft && !replica->ready && !ready_send(replica);
-    if (more || !list_is_empty(&replica->queue)) {
+    bool needs_turn = replica->raft && !replica->ready && !ready_send(replica);
+    if (needs_turn || !list_is_empty(&replica->queue)) {
         replica_signal(replica);
     } else if (may_sleep(replica, now_ns)) {
         list_remove(&replica->awake_link);
@@ -188,6 +216,7 @@ report_lost_to(struct replica *replica, const struct peer *peer)
         replica_signal(replica);
 }
 
+/* Tells each Raft group which peers may have missed messages, so that it sends them again. */
 static void
 report_lost(struct host *host)
 {
@@ -204,6 +233,7 @@ report_lost(struct host *host)
     }
 }
 
+/* Tells the followers of a commit, unless an append will soon do that (send/commit_notice.c). */
 static void
 tell_commit(struct replica *replica)
 {
@@ -214,13 +244,11 @@ tell_commit(struct replica *replica)
     ready_take(replica);
 }
 
+/* Takes up what has finished since the last turn, or had to wait then. This comes first, because a
+ * commit or an applied entry may let the next entry be proposed. */
 static void
-turn(struct replica *replica)
+resume_work(struct replica *replica)
 {
-    replica->ready = false;
-    replica->is_batching = false;
-    if (!replica->raft)
-        return;
     if (replica->writes.held || !list_is_empty(&replica->writes.durable))
         ready_complete(replica);
     if (replica->load)
@@ -232,13 +260,24 @@ turn(struct replica *replica)
     if (replica->next_edition_ns == 0 && replica_is_leader(replica) &&
         migration_is_pending(replica))
         edition_tick(replica, skein_now_ns());
+}
+
+/* Passes the queued requests to the Raft core or to the leader. */
+static void
+dispatch_requests(struct replica *replica)
+{
     forward_turn(replica);
     propose_queue(replica);
     if (replica->reads.more) {
         replica->reads.more = false;
         apply_reads(replica);
     }
-    ready_take(replica);
+}
+
+/* Acts on the new state of the log at once, where waiting for a tick would be too slow. */
+static void
+end_turn(struct replica *replica)
+{
     tell_commit(replica);
     if (!list_is_empty(&replica->reads.batches))
         follower_reads_review(replica);
@@ -246,6 +285,19 @@ turn(struct replica *replica)
     repair_turn(replica);
     members_hasten(replica);
     driver_note_awaiting(replica);
+}
+
+static void
+take_turn(struct replica *replica)
+{
+    replica->ready = false;
+    replica->is_batching = false;
+    if (!replica->raft)
+        return;
+    resume_work(replica);
+    dispatch_requests(replica);
+    ready_take(replica);
+    end_turn(replica);
 }
 
 /* Gives one turn to each Raft group that has work now. Work that remains or arrives meanwhile waits
@@ -256,10 +308,11 @@ take_turns(struct host *host)
     struct skein_list end = {0};
     list_push_back(&host->schedule.ready, &end);
     while (host->failure == 0 && host->schedule.ready.next != &end)
-        turn(LIST_ENTRY(list_pop_front(&host->schedule.ready), struct replica, ready_link));
+        take_turn(LIST_ENTRY(list_pop_front(&host->schedule.ready), struct replica, ready_link));
     list_remove(&end);
 }
 
+/* Gives a turn to the groups whose wait for more requests may be over (group_commit_until). */
 static void
 end_batching(struct host *host, uint64_t now_ns)
 {
@@ -294,21 +347,19 @@ static uint64_t
 next_deadline_ns(struct host *host)
 {
     const struct host_schedule *schedule = &host->schedule;
-    uint64_t due_ns = schedule->next_tick_ns, appends_ns = schedule->outbox_due_ns;
+    uint64_t due_ns = schedule->next_tick_ns;
     if (schedule->is_dormant)
         due_ns = dormant_deadline_ns();
     else if (list_is_empty(&schedule->awake) && host->options.quiesce_ticks)
         due_ns += beat_period_ns(host) - host->options.tick_ns;
-    if (schedule->batch_end_ns && schedule->batch_end_ns < due_ns)
-        due_ns = schedule->batch_end_ns;
-    if (appends_ns < due_ns)
-        due_ns = appends_ns;
-    uint64_t silence_ns = silence_due_ns(host);
-    if (silence_ns < due_ns)
-        due_ns = silence_ns;
-    return host->next_gossip_ns < due_ns ? host->next_gossip_ns : due_ns;
+    if (schedule->batch_end_ns != 0)
+        due_ns = amount_min(due_ns, schedule->batch_end_ns);
+    due_ns = amount_min(due_ns, schedule->outbox_due_ns);
+    due_ns = amount_min(due_ns, silence_due_ns(host));
+    return amount_min(due_ns, host->next_gossip_ns);
 }
 
+/* A host on a shared driver is dormant while all its Raft groups sleep. */
 static void
 note_dormancy(struct host *host)
 {
@@ -328,38 +379,46 @@ note_dormancy(struct host *host)
     }
 }
 
+/* Peers are judged only after their messages, so that a stall of this node blames nobody else. */
 static void
-flush_forwards(struct host *host)
+receive(struct host *host, bool is_tick, uint64_t now_ns)
 {
-    host->schedule.has_forwards = false;
-    forward_flush(host);
-    forward_flush_replies(host);
+    if (host->inbox.count > 0)
+        inbox_process(host);
+    if (host->schedule.has_dropped_messages)
+        report_lost(host);
+    if (is_tick || silence_has_work(host, now_ns))
+        silence_turn(host, now_ns);
+}
+
+/* Sends what the turns of all groups have queued, so that they share their packets. */
+static void
+flush(struct host *host, uint64_t now_ns)
+{
+    if (now_ns >= host->schedule.outbox_due_ns)
+        outbox_flush(host);
+    if (host->schedule.has_forwards) {
+        host->schedule.has_forwards = false;
+        forward_flush(host);
+        forward_flush_replies(host);
+    }
 }
 
 /* A lone request needs two or three rounds, so each part is entered only if it has work. */
 static void
 step(struct host *host, uint64_t now_ns)
 {
-    const struct host_schedule *schedule = &host->schedule;
-    bool is_tick = now_ns >= schedule->next_tick_ns;
+    bool is_tick = now_ns >= host->schedule.next_tick_ns;
     if (is_tick)
         tick(host, now_ns);
     end_batching(host, now_ns);
     if (is_tick || !membership_is_settled(host))
         membership_turn(host, now_ns);
-    if (host->inbox.count > 0)
-        inbox_process(host);
-    if (schedule->has_dropped_messages)
-        report_lost(host);
-    if (is_tick || silence_has_work(host, now_ns))
-        silence_turn(host, now_ns);
+    receive(host, is_tick, now_ns);
     if (host->driver->wave.commit.held_count > 0)
         wave_turn(&host->driver->wave, now_ns);
     take_turns(host);
-    if (now_ns >= schedule->outbox_due_ns)
-        outbox_flush(host);
-    if (schedule->has_forwards)
-        flush_forwards(host);
+    flush(host, now_ns);
     busy_end_round(host);
 }
 
@@ -369,6 +428,7 @@ round_run(struct host *host)
     uint64_t now_ns = skein_now_ns();
     if (host->failure == 0)
         step(host, now_ns);
+    /* A host that has failed, perhaps in this very round, will never answer its requests. */
     for (uint32_t i = 0; host->failure < 0 && i < host->group_count; i++) {
         request_finish_all(host->groups[i], host_refusal(host));
         driver_note_awaiting(host->groups[i]);

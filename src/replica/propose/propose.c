@@ -1,6 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Dispatches a replica's queued requests: writes go into the log, reads go to ReadIndex, and a
- * follower forwards requests to the leader. */
+/*
+ * Dispatches a replica's queued requests: writes go into the log, reads go to ReadIndex, and a
+ * follower forwards requests to the leader.
+ *
+ * A leader makes each entry in three steps. It plans which writes the entry takes and whether to
+ * wait for more, builds the entry, and proposes it to the Raft core.
+ *
+ * Invariants:
+ * 1. A write enters the log only in the term in which it was admitted (replica/order.h).
+ * 2. An entry takes the first writes of the queue, in their order. They stay queued until the core
+ *    has accepted the entry, so a refusal loses nothing.
+ */
 #include "base/audit_act.h"
 #include "base/amount.h"
 #include "base/mem.h"
@@ -70,7 +80,7 @@ awaits_release(const struct request *request, uint64_t *released)
  * that entry's minimum size. The writes stay in the queue. A script is logged as its effects, whose
  * size is known only once it has run, so resolve_build may take fewer writes. */
 static uint32_t
-measure(struct replica *replica, bool classifies, size_t *out_bytes)
+measure_entry(struct replica *replica, bool classifies, size_t *out_bytes)
 {
     uint32_t count = 0, timer_count = 0;
     uint64_t released = 0;
@@ -109,7 +119,7 @@ measure(struct replica *replica, bool classifies, size_t *out_bytes)
 }
 
 static struct bytes
-build(struct replica *replica, uint32_t count, size_t bytes)
+build_entry(struct replica *replica, uint32_t count, size_t bytes)
 {
     struct entry_writer writer;
     entry_begin(&writer, bytes, replica_stamp(replica), count);
@@ -142,14 +152,14 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
             continue;
         if (ordinal == count)
             break;
-        skein_assert(request->state == REQUEST_QUEUED && request->admitted_term == proposal->term);
-        skein_assert(request->sequence.state != SEQUENCE_HELD);
+        skein_assert(request->state == REQUEST_QUEUED && request->sequence.state != SEQUENCE_HELD);
+        skein_assert(request->admitted_term == proposal->term); /* invariant 1 */
         list_remove(&request->link);
         request->state = REQUEST_PROPOSED;
         request->ordinal = ordinal++;
         request->proposal = proposal;
         audit_act(AUDIT_ACT_PROPOSED, replica, request, 0);
-        if (request->origin && wave_is_on(replica->host))
+        if (request->origin && wave_is_on(replica->host)) /* it delays its sync for this entry */
             deferred_append_hurry(replica, request->origin);
         if (fence_is_request(request)) {
             replica->fence.proposed_index = proposal->index;
@@ -158,7 +168,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         proposal->has_timer |= request->is_timer;
         list_push_back(&proposal->requests, &request->link);
     }
-    skein_assert(ordinal == count);
+    skein_assert(ordinal == count); /* invariant 2 */
 }
 
 static bool
@@ -179,7 +189,7 @@ has_only_held_writes(const struct replica *replica)
  * the other half is committed.
  */
 static bool
-is_early(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
+awaits_more_writes(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
 {
     if (wave_is_on(replica->host))
         return has_only_held_writes(replica);
@@ -252,7 +262,7 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
     size_t bytes;
     if (wave_is_on(replica->host))
         return;
-    uint32_t waiting = measure(replica, false, &bytes);
+    uint32_t waiting = measure_entry(replica, false, &bytes);
     if (proposal->link.next != &replica->proposals)
         waiting += LIST_ENTRY(proposal->link.next, struct proposal, link)->write_count;
     group_commit_expect(&replica->writers, waiting, proposal->write_count, proposal->begun_ns,
@@ -261,71 +271,87 @@ propose_answered(struct replica *replica, const struct proposal *proposal)
         replica_signal(replica);
 }
 
-static struct resolved
-make_entry(struct replica *replica, uint32_t resolved_count, uint32_t count, size_t bytes,
-           uint64_t now_ns)
+/* The next entry takes the first `count` writes of the queue, and at least `bytes`. The leader must
+ * first run `resolved_count` of those writes (resolve.h). */
+struct entry_plan {
+    uint32_t count, resolved_count;
+    size_t bytes;
+};
+
+/* Returns false if the queue has no writes, or if they must wait. */
+static bool
+plan_entry(struct replica *replica, struct entry_plan *plan, uint64_t now_ns)
 {
-    if (resolved_count == 0)
-        return (struct resolved){.entry = build(replica, count, bytes), .count = count};
+    if (!fence_admits_writes(replica))
+        return false;
+    plan->count = measure_entry(replica, false, &plan->bytes);
+    if (plan->count == 0 || awaits_more_writes(replica, plan->count, plan->bytes, now_ns) ||
+        !write_limit_admits(replica, now_ns))
+        return false;
+    plan->resolved_count = resolve_count(replica, plan->count);
+    if (plan->resolved_count == 0)
+        return true;
+    /* A script is logged as its effects, which may be far smaller, so measure again. */
+    if (plan->bytes >= GROUP_COMMIT_BYTES) {
+        plan->count = measure_entry(replica, true, &plan->bytes);
+        if (awaits_more_writes(replica, plan->count, plan->bytes, now_ns))
+            return false;
+        plan->resolved_count = resolve_count(replica, plan->count);
+    }
+    return plan->resolved_count == 0 || plan->bytes >= GROUP_COMMIT_BYTES ||
+           !awaits_end_of_burst(replica, plan->count, now_ns);
+}
+
+/* The entry is empty if its scripts cannot run yet. Running them may suspend. */
+static struct resolved
+make_entry(struct replica *replica, const struct entry_plan *plan, uint64_t now_ns)
+{
+    uint32_t count = plan->count;
+    if (plan->resolved_count == 0)
+        return (struct resolved){.entry = build_entry(replica, count, plan->bytes), .count = count};
     uint32_t ahead_count =
         is_time_to_resolve_ahead(replica, now_ns) ? resolve_count_ahead(replica, count) : 0;
     if (ahead_count > 0)
         return resolve_build(replica, ahead_count, ahead_count, true);
-    return resolve_build(replica, resolved_count, count, false);
+    return resolve_build(replica, plan->resolved_count, count, false);
 }
 
-/* Proposes at most one entry. **Returns** 1 if more entries may follow; 0 if the queue has no
- * writes or they must wait; or the error of raft_propose. */
-static int
+/* Proposes at most one entry, and returns whether it has. If the core refuses the entry, as it does
+ * during a transfer of leadership, a later turn tries again. */
+static bool
 propose_entry(struct replica *replica, uint64_t now_ns)
 {
-    size_t bytes;
-    uint32_t count = fence_admits_writes(replica) ? measure(replica, false, &bytes) : 0;
-    if (count == 0 || is_early(replica, count, bytes, now_ns))
-        return 0;
-    if (!write_limit_admits(replica, now_ns))
-        return 0;
-    uint32_t resolved_count = resolve_count(replica, count);
-    /* Measure again: scripts may log far less. */
-    if (resolved_count > 0 && bytes >= GROUP_COMMIT_BYTES) {
-        count = measure(replica, true, &bytes);
-        if (is_early(replica, count, bytes, now_ns))
-            return 0;
-        resolved_count = resolve_count(replica, count);
-    }
-    if (resolved_count > 0 && bytes < GROUP_COMMIT_BYTES &&
-        awaits_end_of_burst(replica, count, now_ns))
-        return 0;
-    struct resolved made = make_entry(replica, resolved_count, count, bytes, now_ns);
-    struct bytes data = made.entry;
-    count = made.count;
-    if (!data.count)
-        return 0;
-    write_limit_spend(replica, data.count);
+    struct entry_plan plan;
+    if (!plan_entry(replica, &plan, now_ns))
+        return false;
+    struct resolved made = make_entry(replica, &plan, now_ns);
+    if (made.entry.count == 0)
+        return false;
+    write_limit_spend(replica, made.entry.count);
     struct proposal *proposal = mem_zalloc(sizeof *proposal);
-    int rc = raft_propose(replica->raft, data, &proposal->index, &proposal->term);
-    if (rc == 0 && made.is_replayable)
-        proposal->replayable = data;
-    else
-        bytes_unref(&data);
-    if (rc < 0) {
+    if (raft_propose(replica->raft, made.entry, &proposal->index, &proposal->term) < 0) {
+        bytes_unref(&made.entry);
         mem_free(proposal);
-        return rc;
+        return false;
     }
     skein_assert(proposal->index > replica->applied_index &&
                  proposal->term >= replica->applied_term);
+    if (made.is_replayable)
+        proposal->replayable = made.entry;
+    else
+        bytes_unref(&made.entry);
     proposal->begun_ns = now_ns;
-    proposal->write_count = count;
+    proposal->write_count = made.count;
     list_init(&proposal->requests);
-    move_to_proposal(replica, proposal, count);
+    move_to_proposal(replica, proposal, made.count);
     list_push_back(&replica->proposals, &proposal->link);
-    return 1;
+    return true;
 }
 
 /* Forwards @request to @node. Returns false if that is not possible now, for example because @node
  * has just refused the request. */
 static bool
-hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
+forward_to(struct replica *replica, struct request *request, uint32_t node, uint64_t now_ns)
 {
     /* Ignore a refusal from before the last change of leader, because the node that refused the
      * request may have become the leader since. */
@@ -337,17 +363,21 @@ hand_to(struct replica *replica, struct request *request, uint32_t node, uint64_
 /* Forwards the queued requests of a replica that does not lead. A request from another node is
  * either passed on to the leader at once, or refused so that its origin can retry (detour.h). */
 static void
-hand_on(struct replica *replica, uint32_t leader, uint64_t now_ns)
+forward_queue(struct replica *replica, uint64_t now_ns)
 {
+    bool has_stepped_down = raft_leader(replica->raft) == replica->host->raft_id;
+    uint32_t leader = has_stepped_down ? 0 : beat_leader(replica);
     uint32_t target = detour_target(replica, leader, now_ns);
     list_for_each_safe (link, &replica->queue) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        if (request->origin == 0 && !reads_is_local(request) && !wave_holds(request))
-            (void)!hand_to(replica, request, target, now_ns);
-        else if (request->origin != 0 &&
-                 (leader == request->origin || detour_is_mute(replica, leader, now_ns) ||
-                  !hand_to(replica, request, leader, now_ns)))
+        if (request->origin == 0) {
+            /* If this fails, the request stays queued for a later turn. */
+            if (!reads_is_local(request) && !wave_holds(request))
+                (void)!forward_to(replica, request, target, now_ns);
+        } else if (leader == request->origin || detour_is_mute(replica, leader, now_ns) ||
+                   !forward_to(replica, request, leader, now_ns)) {
             request_finish(replica, request, -SKEIN_ENOTLEADER, NULL, 0);
+        }
     }
 }
 
@@ -375,34 +405,28 @@ awaits_log(struct replica *replica, uint64_t now_ns)
 }
 
 static void
-propose_or_forward(struct replica *replica, uint64_t now_ns)
+propose_writes(struct replica *replica, uint64_t now_ns)
 {
-    if (!replica_is_leader(replica)) {
-        bool has_stepped_down = raft_leader(replica->raft) == replica->host->raft_id;
-        hand_on(replica, has_stepped_down ? 0 : beat_leader(replica), now_ns);
-        return;
-    }
     if (replica_is_halted(replica) || backlog_is_long(replica) || awaits_clocks(replica, now_ns) ||
         edition_holds_sessions(replica, now_ns))
         return;
+    /* While a new edition waits for the locks to drain, only their holders may go on. */
     bool drains = edition_drains_locks(replica);
     if (drains && !txn_held_locks(replica))
         return;
     if (drains || !list_is_empty(&replica->parking.parked) || replica->parking.claim_count > 0)
         txn_arrange_queue(replica);
     request_admit_writes(replica);
-    int rc = 1;
-    for (uint32_t i = 0; i < TURN_ENTRIES && rc == 1 && !awaits_log(replica, now_ns); i++) {
-        /* Check the queue again, because making the previous entry may have suspended, and writes
-         * that arrived meanwhile have not been admitted yet. */
+    for (uint32_t i = 0; i < TURN_ENTRIES && !awaits_log(replica, now_ns); i++) {
+        /* Making the previous entry may have suspended, so admit the writes that came meanwhile. */
         if (i > 0)
             request_admit_writes(replica);
         sequence_writes(replica, now_ns);
-        rc = propose_entry(replica, now_ns);
-        if (list_is_empty(&replica->queue))
+        if (!propose_entry(replica, now_ns) || list_is_empty(&replica->queue))
             return;
     }
-    if (rc == 1 && replica->writes.ahead < REPLICA_WRITES_AHEAD)
+    /* Writes remain. If the log is busy, the end of its next write brings another turn. */
+    if (replica->writes.ahead < REPLICA_WRITES_AHEAD)
         replica_signal(replica);
 }
 
@@ -422,7 +446,11 @@ propose_queue(struct replica *replica)
     struct skein_list held;
     list_init(&held);
     lone_disk_hold_writes(replica, &held, now_ns);
-    if (!list_is_empty(&replica->queue))
-        propose_or_forward(replica, now_ns);
+    if (!list_is_empty(&replica->queue)) {
+        if (replica_is_leader(replica))
+            propose_writes(replica, now_ns);
+        else
+            forward_queue(replica, now_ns);
+    }
     lone_disk_return_writes(replica, &held);
 }

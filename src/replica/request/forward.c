@@ -60,6 +60,9 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
 {
     struct host *host = request->replica->host;
     struct wire_writer packed = {0};
+    if (peer->forwards.count == 0)
+        envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
+                             peer->token);
     item->is_packed =
         peer->takes_texts && peer->token != 0 &&
         texts_pack(&host->driver->texts, host->options.machine_ops, request->command,
@@ -107,6 +110,30 @@ renew_leaders_token(struct replica *replica, struct peer *peer)
     forward_forget_token(replica->host, peer);
 }
 
+/* Gives a write the number by which an inquiry can look up its outcome. Only the write's origin
+ * does that, because an inquiry must raise the serial in the origin's order stamp, which no other
+ * process can do. The caller may be waiting on another shard of this process. */
+static void
+number_write(struct replica *replica, struct request *request)
+{
+    struct order_origin *origin = order_origin_of(replica);
+    if (delivery_is_repeatable(&request->delivery) || request->stamp.origin != origin->id ||
+        request->stamp.number != 0)
+        return;
+    request->inquiry.index = outcome_index(replica);
+    if (request->inquiry.index != 0) /* an old edition records no outcomes */
+        request->stamp.number = order_next_number(origin);
+}
+
+/* Makes space for @request in the peer's next message. Returns false if memory is short. */
+static bool
+reserve_item(struct host *host, struct peer *peer, const struct request *request)
+{
+    if (peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
+        flush_peer(host, peer);
+    return spare_reserve(&peer->forwards, request->command.count);
+}
+
 bool
 forward_request(struct replica *replica, struct request *request, uint32_t leader)
 {
@@ -122,33 +149,20 @@ forward_request(struct replica *replica, struct request *request, uint32_t leade
                                     .kind = kind_of(request),
                                     .generation = request->generation,
                                     .command = request->command};
-    if (request->deadline_ns == SKEIN_NEVER)
-        item.left_ns = SKEIN_NEVER;
-    else if (request->deadline_ns > now_ns)
-        item.left_ns = request->deadline_ns - now_ns;
-    else
-        return true;
+    if (request->deadline_ns <= now_ns)
+        return true; /* it stays queued until it expires */
+    /* The nodes' clocks differ, so the deadline travels as the time that is left. */
+    item.left_ns =
+        request->deadline_ns == SKEIN_NEVER ? SKEIN_NEVER : request->deadline_ns - now_ns;
     item.trace = timing_forward(request, now_ns);
     if (request->kind == REPLICA_WRITE && !request->keeps_stamp)
         request->stamp = order_stamp_of(order_origin_of(replica), order_term(replica));
-    if (peer->forwards.count > 0 &&
-        peer->forwards.count + request->command.count > ENVELOPE_FORWARD_BYTES_MAX)
-        flush_peer(host, peer);
-    if (!spare_reserve(&peer->forwards, request->command.count)) {
+    if (!reserve_item(host, peer, request)) {
         request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
         return true;
     }
-    /* Give the write a number, by which an inquiry can look up its outcome, only if this process is
-     * its origin. An inquiry must raise the serial in the origin's order stamp, which no other
-     * process can do. The caller may be waiting on another shard of this process. */
-    struct order_origin *origin = order_origin_of(replica);
-    if (!delivery_is_repeatable(&request->delivery) && request->stamp.origin == origin->id &&
-        request->stamp.number == 0 && (request->inquiry.index = outcome_index(replica)) != 0)
-        request->stamp.number = order_next_number(origin);
+    number_write(replica, request);
     item.stamp = request->stamp;
-    if (peer->forwards.count == 0)
-        envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
-                             peer->token);
     add_item(peer, request, &item);
     list_remove(&request->link);
     request->state = REQUEST_FORWARDED;
@@ -184,6 +198,8 @@ recall_reply(const struct request *request, struct bytes *out_reply)
                            out_reply) == 0;
 }
 
+/* Whether this write in a session may have crashed its target. Sending it again could then crash
+ * the next leader too (replica/outcome.h). */
 static bool
 is_suspect(const struct request *request)
 {
@@ -248,7 +264,7 @@ forward_report(struct request *request, enum delivery_event_type type)
 }
 
 static const struct request_attempt *
-find(struct host *host, uint64_t id, uint32_t from)
+find_attempt(struct host *host, uint64_t id, uint32_t from)
 {
     list_for_each (link, bucket(host, id)) {
         const struct request_attempt *attempt = LIST_ENTRY(link, struct request_attempt, link);
@@ -266,6 +282,7 @@ rest_target(struct request *request)
     request->refused_until_ns = skein_deadline_in(request->replica->host->options.tick_ns / 2);
 }
 
+/* Translates a reply into an event for the request's delivery. */
 static void
 take_reply(const struct request_attempt *attempt, const struct envelope_reply *reply)
 {
@@ -283,31 +300,38 @@ take_reply(const struct request_attempt *attempt, const struct envelope_reply *r
     bool is_target_unfit =
         event.status == -SKEIN_EUNKNOWN && delivery_is_repeatable(&request->delivery);
     sometimes_if(is_target_unfit && request->in_session, "forward.repeated_in_doubt");
-    if (reply->outcome == ENVELOPE_STALE && reply->reply.count == 8)
-        order_learn_term(replica, wire_load(reply->reply.data, 8));
-    if (reply->outcome == ENVELOPE_NOT_LEADER || reply->outcome == ENVELOPE_LOST) {
+    switch (reply->outcome) {
+    case ENVELOPE_NOT_LEADER:
+    case ENVELOPE_LOST:
         event.type = DELIVERY_ON_REDIRECT;
         is_target_unfit = true;
-    } else if (reply->outcome == ENVELOPE_STALE && !request->keeps_stamp) {
-        /*
-         * Retry a write that was refused as stale only at its origin, which alone knows whether the
-         * caller still waits. A node on a detour passes the refusal back instead. If the retry
-         * would get the same stamp, the refusal came from a deposed leader, so avoid that target.
-         */
+        break;
+    case ENVELOPE_STALE:
+        if (reply->reply.count == 8)
+            order_learn_term(replica, wire_load(reply->reply.data, 8));
+        /* Only the origin knows whether the caller still waits, so a node on a detour passes the
+         * refusal back instead of retrying. */
+        if (request->keeps_stamp)
+            break;
         event.type = DELIVERY_ON_REDIRECT;
+        /* If the retry would get the same stamp, the refusal came from a deposed leader. */
         is_target_unfit =
             !order_can_renew(order_origin_of(replica), request->stamp, order_term(replica));
-    } else if (reply->outcome == ENVELOPE_NO_TEXT) {
+        break;
+    case ENVELOPE_NO_TEXT:
         sometimes("forward.text_missing");
         event.type = DELIVERY_ON_REDIRECT;
         request->texts_form++;
-    } else if (reply->outcome == ENVELOPE_REPEATED) {
-        const struct replica_options *options = &replica->host->options;
+        break;
+    case ENVELOPE_REPEATED: /* an earlier attempt was applied, and its reply may still come */
         request->result_until_ns = skein_deadline_in(
-            timeout_for(TIMEOUT_FAILOVER, options->election_ticks * options->tick_ns, 0));
-    } else if (event.status == 0 && delivery_can_inquire(&request->delivery) &&
-               buggify("outcome.reply_lost")) {
-        event.status = -SKEIN_EUNKNOWN;
+            timeout_for(TIMEOUT_FAILOVER,
+                        replica->host->options.election_ticks * replica->host->options.tick_ns, 0));
+        break;
+    default:
+        if (event.status == 0 && delivery_can_inquire(&request->delivery) &&
+            buggify("outcome.reply_lost"))
+            event.status = -SKEIN_EUNKNOWN;
     }
     if (is_target_unfit) {
         sometimes("forward.handed_on_again");
@@ -365,7 +389,7 @@ forward_on_reply(struct host *host, uint32_t from, struct bytes message)
                 peer_path_on_answer(&path, true, peer->path.heard_ns);
             continue;
         }
-        const struct request_attempt *attempt = find(host, reply.id, from);
+        const struct request_attempt *attempt = find_attempt(host, reply.id, from);
         if (!attempt)
             continue;
         struct replica *replica = attempt->request->replica;

@@ -6,6 +6,7 @@
  * are not executed. Only the first copy of each id is taken, whatever this node's role is, so a
  * late duplicate is neither executed nor answered with "not applied".
  */
+#include "base/amount.h"
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "replica/membership/indexes.h"
@@ -19,6 +20,9 @@
 #include "replica/state/replica.h"
 #include "skein/error.h"
 #include "skein/timer.h"
+
+/* A longer reply does not fit into one message together with its framing. */
+#define WHOLE_REPLY_BYTES_MAX (REPLICA_MESSAGE_BYTES_MAX - 4096)
 
 static void
 flush_peer(struct host *host, struct peer *peer)
@@ -66,32 +70,27 @@ forward_answer(struct host *host, struct request *request, int status, const voi
     struct peer *peer = host_peer(host, request->origin);
     struct trace_stages stages =
         timing_end(request, status, request->timing.trace ? skein_now_ns() : skein_coarse_now_ns());
-    if (!peer)
-        return; /* it was removed from the cluster since */
+    /* The origin may have been removed since. A node that has failed or is closing does not reply
+     * either, because it cannot know whether the cluster will apply the request. */
+    if (!peer || status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
+        return;
     struct envelope_reply item = {.id = request->origin_id, .outcome = outcome_of(status)};
-    if (status == 0)
-        item.reply = bytes_borrow(reply, reply_bytes);
     uint8_t term[8];
-    if (status == -SKEIN_ESTALE) {
+    if (reply_bytes > WHOLE_REPLY_BYTES_MAX) {
+        /* The origin can repeat a read itself, but a write's reply must travel in pieces. */
+        if (status == 0 && request->kind == REPLICA_WRITE &&
+            forward_long_begin(host, request, bytes_borrow(reply, reply_bytes)))
+            return;
+        item.outcome = request->kind == REPLICA_READ ? ENVELOPE_TOO_BIG : ENVELOPE_UNKNOWN;
+    } else if (status == 0) {
+        item.reply = bytes_borrow(reply, reply_bytes);
+    } else if (status == -SKEIN_ESTALE) { /* the origin needs the term for its next stamp */
         wire_store(term, order_term(request->replica), sizeof term);
         item.reply = bytes_borrow(term, sizeof term);
     }
-    /* A node that has failed or is closing does not reply, because it cannot know whether the
-     * cluster will apply the request. */
-    if (status == -SKEIN_ELATCHED || status == -SKEIN_ECLOSED)
-        return;
-    bool is_long = reply_bytes > REPLICA_MESSAGE_BYTES_MAX - 4096;
-    if (is_long && status == 0 && request->kind == REPLICA_WRITE &&
-        forward_long_begin(host, request, item.reply))
-        return;
-    if (is_long)
-        item = (struct envelope_reply){.id = request->origin_id,
-                                       .outcome = request->kind == REPLICA_READ ? ENVELOPE_TOO_BIG
-                                                                                : ENVELOPE_UNKNOWN};
     item.has_stages = true;
     for (size_t i = 0; i < ENVELOPE_STAGE_COUNT; i++)
-        item.stage_us[i] =
-            stages.ns[i] / 1000 < UINT32_MAX ? (uint32_t)(stages.ns[i] / 1000) : UINT32_MAX;
+        item.stage_us[i] = (uint32_t)amount_min(stages.ns[i] / 1000, UINT32_MAX);
     put_reply(host, peer, request->origin_session, request->origin_token, &item);
     driver_signal(host);
 }
@@ -123,8 +122,10 @@ session_of(struct peer *peer, uint64_t id)
     return oldest;
 }
 
+/* Answers a message with the @rejected token. A message has one token, so this travels alone. */
 static void
-say_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejected, uint64_t token)
+send_token(struct host *host, struct peer *peer, uint64_t session, uint64_t rejected,
+           uint64_t token)
 {
     static const uint8_t features = ENVELOPE_TAKES_TEXTS;
     struct envelope_reply item = {rejected, ENVELOPE_SESSION, bytes_borrow(&features, 1)};
@@ -143,12 +144,13 @@ may_take(const struct replica *replica, const struct peer *from)
     return !replica->host->stopping && (replica_is_leader(replica) || follows);
 }
 
+/* The request is queued even if it is refused, so that every answer leaves by request_finish. */
 static void
 take_request(struct replica *replica, struct peer *peer, const struct envelope_items *items,
              const struct envelope_forward *item)
 {
     struct host *host = replica->host;
-    struct request *request = mem_zalloc(sizeof *request);
+    struct request *request = mem_alloc(sizeof *request);
     uint64_t now_ns = skein_coarse_now_ns();
     bool is_read = item->kind != ENVELOPE_WRITE && item->kind != ENVELOPE_SESSION_WRITE;
     *request = (struct request){
@@ -178,6 +180,22 @@ take_request(struct replica *replica, struct peer *peer, const struct envelope_i
         replica_signal(replica);
 }
 
+/* Restores the texts that travelled as digests, or asks the origin for them (replica/texts.h). */
+static void
+take_packed_request(struct replica *replica, struct peer *peer, const struct envelope_items *items,
+                    struct envelope_forward *item)
+{
+    struct host *host = replica->host;
+    if (texts_unpack(&host->driver->texts, item->command, &item->command)) {
+        take_request(replica, peer, items, item);
+        bytes_unref(&item->command);
+        return;
+    }
+    put_reply(host, peer, items->session, items->token,
+              &(struct envelope_reply){item->id, ENVELOPE_NO_TEXT});
+    driver_signal(host);
+}
+
 void
 forward_on_request(struct host *host, uint32_t from, struct bytes message)
 {
@@ -193,7 +211,7 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
      * before this node's restart would never get a new one. Its message is refused below. */
     struct session *session = session_of(peer, items.session);
     if (session->token != items.token) {
-        say_token(host, peer, items.session, items.token, session->token);
+        send_token(host, peer, items.session, items.token, session->token);
         return;
     }
     session->used_ns = skein_now_ns();
@@ -203,21 +221,15 @@ forward_on_request(struct host *host, uint32_t from, struct bytes message)
             forward_long_on_more(host, from, &items, &item);
             continue;
         }
-        bool first = window_take(session->window, item.id);
+        bool is_first_copy = window_take(session->window, item.id);
         if (!replica)
             break;
-        if (!first && !mutation_on(MUTATION_DEDUPE_FORGOTTEN))
+        if (!is_first_copy && !mutation_on(MUTATION_DEDUPE_FORGOTTEN))
             continue;
-        if (!item.is_packed) {
+        if (item.is_packed)
+            take_packed_request(replica, peer, &items, &item);
+        else
             take_request(replica, peer, &items, &item);
-        } else if (texts_unpack(&host->driver->texts, item.command, &item.command)) {
-            take_request(replica, peer, &items, &item);
-            bytes_unref(&item.command);
-        } else {
-            put_reply(host, peer, items.session, items.token,
-                      &(struct envelope_reply){item.id, ENVELOPE_NO_TEXT});
-            driver_signal(host);
-        }
     }
     if (rc != -SKEIN_ENOTFOUND)
         host->counters.undecodable_dropped++;

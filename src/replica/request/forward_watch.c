@@ -15,7 +15,7 @@
 #include "replica/state/replica.h"
 #include "skein/shard.h"
 
-/* A probe is an empty message with a wrong token, which every release answers at once. */
+/* A probe is an empty message with a wrong token, which the target answers at once. */
 static void
 send_probe(void *owner, uint32_t node)
 {
@@ -63,7 +63,7 @@ probe(struct host *host, uint32_t node, uint64_t now_ns)
  * waiting), DELIVERY_ON_SUSPECTED or DELIVERY_ON_GONE. @route is the node that a new request would
  * go to, or 0. */
 static enum delivery_event_type
-weigh(const struct request *request, uint32_t route, uint64_t now_ns)
+judge_target(const struct request *request, uint32_t route, uint64_t now_ns)
 {
     if (request->delivery.status == -SKEIN_EREPEATED)
         return now_ns < request->result_until_ns ? DELIVERY_ON_TICK : DELIVERY_ON_GONE;
@@ -116,7 +116,7 @@ forward_review(struct replica *replica, uint64_t now_ns)
         route = detour_target(replica, route, now_ns);
     list_for_each_safe (link, &replica->forwarded) {
         struct request *request = LIST_ENTRY(link, struct request, link);
-        forward_report(request, weigh(request, route, now_ns));
+        forward_report(request, judge_target(request, route, now_ns));
     }
 }
 

@@ -1,5 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life cycle of requests: submission, queueing and completion. */
+/*
+ * The life cycle of requests (request.h), in three parts: how a request ends, how it is queued and
+ * admitted, and the calls with which a fiber submits one and waits for it.
+ *
+ * Invariants:
+ * 1. Every request that was queued ends exactly once, in request_finish, and is charged to the
+ *    host's pending bytes until then.
+ * 2. A write gets a definite error only if it can never be applied. Otherwise its outcome is
+ *    unknown, and no later write from the same process can be overtaken by it (replica/order.h).
+ */
 #include <errno.h>
 
 #include "base/amount.h"
@@ -26,8 +35,10 @@
 #include "skein/error.h"
 #include "skein/timer.h"
 
+/* ---- ending ---- */
+
 static uint64_t
-cost(const struct request *request)
+charged_bytes(const struct request *request)
 {
     return request->command.count + REPLICA_REQUEST_BYTES;
 }
@@ -41,12 +52,13 @@ may_come_late(const struct request *request)
     return request->in_session && (request->is_inquiry || txn_is_request(request->command));
 }
 
+/* Takes @request out of all lists, and returns what it was charged. */
 static void
-leave(struct replica *replica, struct request *request, int status)
+retire(struct replica *replica, struct request *request, int status)
 {
     if (delivery_is_abandoned(&request->delivery) && request->stamp.origin &&
         !request->keeps_stamp && !may_come_late(request))
-        order_abandon(order_origin_of(replica), request->stamp);
+        order_abandon(order_origin_of(replica), request->stamp); /* invariant 2 */
     inquiry_end(request);
     list_remove(&request->attempt.link);
     list_remove(&request->open_attempt.link);
@@ -58,8 +70,8 @@ leave(struct replica *replica, struct request *request, int status)
         lock_queue_leave(replica, request);
     wave_leave(&replica->host->driver->wave, request);
     request->state = REQUEST_DONE;
-    skein_assert(replica->host->requests.pending_bytes >= cost(request));
-    replica->host->requests.pending_bytes -= cost(request);
+    skein_assert(replica->host->requests.pending_bytes >= charged_bytes(request));
+    replica->host->requests.pending_bytes -= charged_bytes(request);
     bytes_unref(&request->command);
 }
 
@@ -69,25 +81,58 @@ replica_refuse_long_replies(struct replica *replica, bool refuse)
     replica->host->requests.refuses_long_replies = refuse;
 }
 
-static bool
-has_room(const struct replica *replica, size_t reply_bytes)
+/* Returns 0 if this node can afford a long reply. Otherwise a read is refused, but a write has been
+ * applied, so its caller can only be told that the outcome is unknown. */
+static int
+judge_long_reply(const struct replica *replica, const struct request *request, size_t *reply_bytes)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    return !ops->has_room || !replica->machine || ops->has_room(replica->machine, reply_bytes);
+    bool is_read = request->kind == REPLICA_READ;
+    if (is_read && request->origin == 0 && replica->host->requests.refuses_long_replies)
+        return -SKEIN_EBUSY;
+    if (!ops->has_room || !replica->machine || ops->has_room(replica->machine, *reply_bytes))
+        return 0;
+    *reply_bytes = 0;
+    return is_read ? -SKEIN_EBUSY : -SKEIN_EUNKNOWN;
+}
+
+/* Answers a request from another shard or node, and frees it, because no fiber here owns it. */
+static void
+answer_remote(struct request *request, int status, struct bytes reply)
+{
+    if (request->on_done) {
+        struct trace_stages stages = timing_end(request, status, skein_coarse_now_ns());
+        request->on_done(request->done_arg, status, reply, &stages);
+    } else {
+        forward_answer(request->replica->host, request, status, reply.data, reply.count);
+    }
+    list_remove(&request->remote_link);
+    mem_free(request);
+}
+
+/* Leaves the result for the fiber that waits in await_result. */
+static void
+answer_local(struct host *host, struct request *request, int status, struct bytes reply)
+{
+    request->status = status;
+    /* Hand a large reply's buffer over to the request, because copying it into newly allocated
+     * pages would cost more than producing the reply did. */
+    if (status == 0 && reply.count >= SPARE_LARGE_BYTES && request->kind == REPLICA_READ &&
+        reply.data == host->reply.data && reply.count == host->reply.count)
+        request->reply = spare_take(&host->reply);
+    else if (status == 0)
+        request->reply = bytes_copy(reply.data, reply.count);
+    skein_wake_all(&request->done);
 }
 
 void
 request_finish(struct replica *replica, struct request *request, int status, const void *reply,
                size_t reply_bytes)
 {
-    skein_assert(request->state != REQUEST_DONE);
-    if (status == 0 && request->kind == REPLICA_READ && request->origin == 0 &&
-        replica->host->requests.refuses_long_replies && reply_bytes > REPLICA_LONG_REPLY_BYTES)
-        status = -SKEIN_EBUSY;
-    if (reply_bytes > REPLICA_LONG_REPLY_BYTES && status == 0 && !has_room(replica, reply_bytes)) {
-        status = request->kind == REPLICA_READ ? -SKEIN_EBUSY : -SKEIN_EUNKNOWN;
-        reply_bytes = 0;
-    }
+    skein_assert(request->state != REQUEST_DONE); /* invariant 1 */
+    if (reply_bytes > REPLICA_LONG_REPLY_BYTES && status == 0)
+        status = judge_long_reply(replica, request, &reply_bytes);
+    /* The delivery turns an error into -SKEIN_EUNKNOWN if an attempt may still be applied. */
     (void)delivery_step(&request->delivery, (struct delivery_event){DELIVERY_ON_END, 0, status});
     status = request->delivery.status;
     if (audit_is_on() && audit_end(request, status, bytes_borrow(reply, reply_bytes))) {
@@ -95,29 +140,14 @@ request_finish(struct replica *replica, struct request *request, int status, con
         return;
     }
     balance_note(replica, request, reply_bytes);
-    leave(replica, request, status);
-    if (request->on_done) {
-        struct trace_stages stages = timing_end(request, status, skein_coarse_now_ns());
-        request->on_done(request->done_arg, status, bytes_borrow(reply, reply_bytes), &stages);
-    } else if (request->origin != 0) {
-        forward_answer(replica->host, request, status, reply, reply_bytes);
-    }
-    if (request->on_done || request->origin != 0) {
-        list_remove(&request->remote_link);
-        mem_free(request);
-        return;
-    }
-    request->status = status;
-    /* Hand a large reply's buffer over to the request, because copying it into newly allocated
-     * pages would cost more than producing the reply did. */
-    struct wire_writer *made = &replica->host->reply;
-    if (status == 0 && reply_bytes >= SPARE_LARGE_BYTES && request->kind == REPLICA_READ &&
-        reply == made->data && reply_bytes == made->count)
-        request->reply = spare_take(made);
-    else if (status == 0)
-        request->reply = bytes_copy(reply, reply_bytes);
-    skein_wake_all(&request->done);
+    retire(replica, request, status);
+    if (request->on_done || request->origin != 0)
+        answer_remote(request, status, bytes_borrow(reply, reply_bytes));
+    else
+        answer_local(replica->host, request, status, bytes_borrow(reply, reply_bytes));
 }
+
+/* ---- queueing, and giving up ---- */
 
 void
 request_enqueue(struct replica *replica, struct request *request)
@@ -135,7 +165,7 @@ request_enqueue(struct replica *replica, struct request *request)
     list_push_back(&replica->queue, &request->link);
     if (request->on_done || request->origin != 0)
         list_push_back(&replica->remotes, &request->remote_link);
-    replica->host->requests.pending_bytes += cost(request);
+    replica->host->requests.pending_bytes += charged_bytes(request);
     if (audit_is_on())
         audit_begin(request);
     if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
@@ -167,7 +197,7 @@ request_repeat(struct replica *replica, struct request *request)
 static bool
 is_in_order(struct replica *replica, const struct request *request, uint64_t term)
 {
-    /* A write without a stamp came on a detour, from a release that is too old to stamp it. */
+    /* A write without a stamp cannot be ordered, so it is refused. */
     if (!request->stamp.origin)
         return false;
     bool is_latest = order_take_serial(replica, request->stamp);
@@ -207,7 +237,7 @@ request_admit_writes(struct replica *replica)
  * @queued_status, but the outcome of a proposed write is unknown. For a forwarded request, the
  * delivery later turns the status into -SKEIN_EUNKNOWN where necessary. */
 static int
-latest_status(const struct request *request, int queued_status)
+give_up_status(const struct request *request, int queued_status)
 {
     if (request->level == REPLICA_STALE && queued_status == -SKEIN_ENOLEADER)
         return -SKEIN_ESTALE;
@@ -219,7 +249,7 @@ finish_list(struct replica *replica, struct skein_list *head, int queued_status)
 {
     while (!list_is_empty(head)) {
         struct request *request = LIST_ENTRY(head->next, struct request, link);
-        request_finish(replica, request, latest_status(request, queued_status), NULL, 0);
+        request_finish(replica, request, give_up_status(request, queued_status), NULL, 0);
     }
 }
 
@@ -252,7 +282,7 @@ request_send_away(struct replica *replica)
         struct request *request = LIST_ENTRY(link, struct request, link);
         /* Refuse another node's request explicitly. -SKEIN_ECLOSED sends no reply, so its origin
          * would not learn the outcome. */
-        int status = request->origin ? -SKEIN_ENOTLEADER : latest_status(request, -SKEIN_ECLOSED);
+        int status = request->origin ? -SKEIN_ENOTLEADER : give_up_status(request, -SKEIN_ECLOSED);
         request_finish(replica, request, status, NULL, 0);
     }
 }
@@ -313,7 +343,7 @@ request_expire(struct replica *replica, uint64_t now_ns)
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
         if (request->deadline_ns <= now_ns || is_stranded(replica, request, now_ns) ||
             has_met_silence(request, now_ns))
-            request_finish(replica, request, latest_status(request, -SKEIN_ENOLEADER), NULL, 0);
+            request_finish(replica, request, give_up_status(request, -SKEIN_ENOLEADER), NULL, 0);
     }
 }
 
@@ -333,10 +363,12 @@ replica_withdraw(struct replica *replica, struct bytes command)
     return false;
 }
 
+/* ---- submitting ---- */
+
+/* Returns 0 if a new request from this process may be queued, or why not. */
 static int
-admit(struct replica *replica, const struct request *request)
+check_submission(struct replica *replica, const struct request *request)
 {
-    struct bytes command = request->command;
     if (request->level == REPLICA_LEASE && !replica->host->options.lease_drift_ppm)
         return -SKEIN_EREFUSED;
     if (replica->host->failure < 0)
@@ -345,9 +377,9 @@ admit(struct replica *replica, const struct request *request)
         return -SKEIN_ECLOSED;
     if (replica->host->options.witness)
         return -EOPNOTSUPP;
-    if (command.count > replica->host->options.command_bytes_max)
+    if (request->command.count > replica->host->options.command_bytes_max)
         return -SKEIN_ETOOBIG;
-    if (replica->host->requests.pending_bytes + command.count + REPLICA_REQUEST_BYTES >
+    if (replica->host->requests.pending_bytes + charged_bytes(request) >
         replica->host->options.pending_bytes_max)
         return -SKEIN_EBUSY;
     return 0;
@@ -355,14 +387,14 @@ admit(struct replica *replica, const struct request *request)
 
 /* Queues @request, or refuses it. **Ownership**: it takes the reference to the command. */
 static int
-begin(struct replica *replica, struct request *request)
+begin_request(struct replica *replica, struct request *request)
 {
     struct host *host = replica->host;
     skein_assert(host->magic == REPLICA_MAGIC);
     skein_assert(!request->prefers_local ||
                  (request->kind == REPLICA_READ && request->level == REPLICA_LINEARIZABLE &&
                   !request->is_unconfirmed));
-    int rc = admit(replica, request);
+    int rc = check_submission(replica, request);
     if (rc < 0) {
         bytes_unref(&request->command);
         return rc;
@@ -420,7 +452,7 @@ wait_for_leader(struct request *request)
 
 /* Waits for a queued @request until its deadline, or gives it up at once if @rc is an error. */
 static int
-await(struct request *request, int rc, struct bytes *out_reply)
+await_result(struct request *request, int rc, struct bytes *out_reply)
 {
     struct host *host = request->replica->host;
     while (request->state != REQUEST_DONE && rc == 0)
@@ -429,7 +461,7 @@ await(struct request *request, int rc, struct bytes *out_reply)
     if (rc < 0)
         await_pause(host, request);
     if (request->state != REQUEST_DONE) {
-        rc = rc == -SKEIN_ECANCELED ? rc : latest_status(request, -SKEIN_ENOLEADER);
+        rc = rc == -SKEIN_ECANCELED ? rc : give_up_status(request, -SKEIN_ENOLEADER);
         request_finish(request->replica, request, rc, NULL, 0);
     }
     end_timing(request, request->status);
@@ -467,12 +499,12 @@ request_init(struct request *request, const struct replica_call *call, uint64_t 
 }
 
 static int
-execute(struct replica *replica, struct request *request, struct bytes *out_reply)
+submit_and_await(struct replica *replica, struct request *request, struct bytes *out_reply)
 {
-    int rc = begin(replica, request);
+    int rc = begin_request(replica, request);
     if (audit_is_on() && rc == 0)
         audit_direct(request);
-    return rc < 0 ? rc : await(request, 0, out_reply);
+    return rc < 0 ? rc : await_result(request, 0, out_reply);
 }
 
 int
@@ -482,7 +514,7 @@ replica_submit(struct replica *replica, enum replica_kind kind, struct bytes com
     const struct replica_call call = {replica, kind, .command = command};
     struct request request;
     request_init(&request, &call, deadline_ns);
-    return execute(replica, &request, out_reply);
+    return submit_and_await(replica, &request, out_reply);
 }
 
 int
@@ -492,7 +524,7 @@ replica_read(struct replica *replica, enum replica_level level, uint64_t stale_n
     const struct replica_call call = {replica, REPLICA_READ, level, stale_ns, .command = command};
     struct request request;
     request_init(&request, &call, deadline_ns);
-    return execute(replica, &request, out_reply);
+    return submit_and_await(replica, &request, out_reply);
 }
 
 int
@@ -505,7 +537,7 @@ replica_submit_once(struct replica *replica, uint64_t session, uint64_t sequence
                                       .sequence = sequence, .command = command};
     struct request request;
     request_init(&request, &call, deadline_ns);
-    return execute(replica, &request, out_reply);
+    return submit_and_await(replica, &request, out_reply);
 }
 
 int
@@ -516,7 +548,7 @@ control_submit(struct replica *replica, enum control_kind kind, struct bytes bod
                               .in_session = true,
                               .command = sessions_encode(0, kind, body.data, body.count),
                               .deadline_ns = deadline_ns};
-    return execute(replica, &request, out_reply);
+    return submit_and_await(replica, &request, out_reply);
 }
 
 int
@@ -527,7 +559,7 @@ control_catch_up(struct replica *replica, uint64_t deadline_ns)
                               .is_barrier = true,
                               .deadline_ns = deadline_ns};
     struct bytes reply = {0};
-    int rc = execute(replica, &request, &reply);
+    int rc = submit_and_await(replica, &request, &reply);
     bytes_unref(&reply);
     return rc;
 }
@@ -540,12 +572,12 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     for (uint32_t i = 0; i < count; i++) {
         request_init(&requests[i], &calls[i], deadline_ns);
         requests[i].wave.is_companion = i > 0;
-        calls[i].status = begin(calls[i].replica, &requests[i]);
+        calls[i].status = begin_request(calls[i].replica, &requests[i]);
     }
     for (uint32_t i = 0; i < count; i++) {
         if (calls[i].status < 0)
             continue;
-        calls[i].status = await(&requests[i], rc, &calls[i].reply);
+        calls[i].status = await_result(&requests[i], rc, &calls[i].reply);
         calls[i].is_doubtful |= delivery_is_doubtful(&requests[i].delivery);
         calls[i].is_suspect |= requests[i].is_suspect;
         /* A fiber's cancellation is reported to only one wait, so remember it and give up the
@@ -565,7 +597,7 @@ replica_start(const struct replica_call *call, uint64_t deadline_ns, replica_don
     request_init(request, call, deadline_ns);
     request->on_done = done;
     request->done_arg = arg;
-    int rc = begin(call->replica, request);
+    int rc = begin_request(call->replica, request);
     if (rc < 0)
         mem_free(request);
     return rc;
@@ -578,7 +610,7 @@ replica_end_started(struct replica *replica)
     list_for_each_safe (link, &replica->remotes) {
         struct request *request = LIST_ENTRY(link, struct request, remote_link);
         if (request->on_done)
-            request_finish(replica, request, latest_status(request, -SKEIN_ECLOSED), NULL, 0);
+            request_finish(replica, request, give_up_status(request, -SKEIN_ECLOSED), NULL, 0);
     }
 }
 

@@ -1,4 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Collects Raft's messages for each peer, so that those of one round share a link message.
+ *
+ * A peer has two buffers. `appends` holds the messages with log entries, and `signs` all others,
+ * which may overtake them. Otherwise a heartbeat could wait behind a large value for an election
+ * timeout, and the leader would be deposed. Raft tolerates the loss of any message.
+ */
 #include "replica/send/outbox.h"
 
 #include "base/mutation.h"
@@ -91,9 +98,17 @@ is_catch_up(const struct raft_message *message)
     return message->entry_count > 0 && message->entries[0].index <= message->commit;
 }
 
-/* Queues a Raft message for its peer. Appends travel in separate link messages, which Raft's other
- * messages may overtake. Otherwise a heartbeat could wait behind a large value for an election
- * timeout, and the leader would be deposed. */
+/* If memory is short, the message is dropped. Raft then sends the entries again, as it does after a
+ * full queue. */
+static bool
+reserve_entries(struct wire_writer *out, const struct raft_message *message)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < message->entry_count; i++)
+        bytes += message->entries[i].data.count;
+    return spare_reserve(out, bytes);
+}
+
 void
 outbox_send_raft(struct replica *replica, const struct raft_message *message)
 {
@@ -105,15 +120,11 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         deferred_append_replaces(replica, peer, message, skein_now_ns()))
         return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
-    bool yields = bulk_is_append(message);
-    if (out->count > ENVELOPE_RAFT_BYTES_MAX || yields)
+    /* A bulk append travels alone, because the link sends it with a lower priority. */
+    bool is_bulk = bulk_is_append(message);
+    if (out->count > ENVELOPE_RAFT_BYTES_MAX || is_bulk)
         flush_peer(host, peer);
-    size_t entry_bytes = 0;
-    for (size_t i = 0; i < message->entry_count; i++)
-        entry_bytes += message->entries[i].data.count;
-    /* If memory is short, drop the message. Raft sends the entries again, as it does after a full
-     * queue. */
-    if (!spare_reserve(out, entry_bytes)) {
+    if (!reserve_entries(out, message)) {
         host_note_dropped(host, peer);
         return;
     }
@@ -127,7 +138,7 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
         envelope_begin_raft(out, host->identity.map.cluster);
     envelope_add_raft(out, replica->group, message);
     host->schedule.outbox_due_ns = 0;
-    if (yields && send_message(host, peer->node, out, link_send_bulk) < 0)
+    if (is_bulk && send_message(host, peer->node, out, link_send_bulk) < 0)
         host_note_dropped(host, peer);
     if (is_catch_up(message) && out->count >= CATCH_UP_MESSAGE_BYTES)
         flush_peer(host, peer);

@@ -4,19 +4,16 @@
 
 #include "replica/state/replica.h"
 
-/* Messages to the link. */
-
-/* outbox_flush - what the cores have to say leaves, each node's together; appends that wait for
- * more (deferred_append.h) with the first call at or after outbox_due_ns, which is SKEIN_NEVER when
- * none do.
- */
+/* outbox_send_raft - queue @message for its addressee's node until the next outbox_flush. */
+void outbox_send_raft(struct replica *replica, const struct raft_message *message);
+/* outbox_flush - send the queued messages, except for deferred appends (deferred_append.h). */
 void outbox_flush(struct host *host);
+/* outbox_due_ns - when the next deferred appends must be sent, or SKEIN_NEVER. */
 uint64_t outbox_due_ns(const struct host *host);
-/* outbox_send_writer - what @out holds, to @node; empties @out. 0 or the link's answer.
- * outbox_send_ahead - the same, past whatever is longer (peer/link.h). */
+/* outbox_send_writer - send the content of @out to @node at once, and empty @out.
+ * outbox_send_ahead - the same, but the message may overtake longer ones.
+ * **Returns** 0, or the link's error. */
 int outbox_send_writer(struct host *host, uint32_t node, struct wire_writer *out);
 int outbox_send_ahead(struct host *host, uint32_t node, struct wire_writer *out);
-/* outbox_send_raft - to the node of its addressee; it leaves with outbox_flush. */
-void outbox_send_raft(struct replica *replica, const struct raft_message *message);
 
 #endif
