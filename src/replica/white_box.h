@@ -6,7 +6,6 @@
  * (src/replica/INTERFACE): oracles must see what no caller can, and faults aim at single steps. */
 #include "replica/apply/apply.h"
 #include "replica/upgrade/edition_raise.h"
-#include "replica/driver/partner.h"
 #include "replica/fence.h"
 #include "peer/conn/link_tcp_internal.h"
 #include "replica/peer/balance.h"

@@ -14,7 +14,6 @@
 #include "replica/apply/apply.h"
 #include "replica/apply/internal.h"
 #include "replica/apply/load.h"
-#include "replica/driver/partner.h"
 #include "replica/driver/ready.h"
 #include "replica/peer/balance.h"
 #include "replica/replica.h"
@@ -152,7 +151,7 @@ note_log_times(struct replica *replica, const struct raft_ready *ready)
 }
 
 static void
-persist_ready(struct replica *replica, struct raft_ready *ready, bool has_partner)
+persist_ready(struct replica *replica, struct raft_ready *ready)
 {
     if (ready->snapshot.index != 0)
         load_begin(replica, &ready->snapshot);
@@ -160,11 +159,9 @@ persist_ready(struct replica *replica, struct raft_ready *ready, bool has_partne
         commit_notice_on_entries(replica);
     note_log_times(replica, ready);
     backlog_note_logged(replica, ready->entries, ready->entry_count);
-    if (!ready->has_append)
-        return;
     /* The write may wait briefly for other groups' entries, with which it then shares a sync. */
-    uint32_t linger_ns = ready->entry_count > 0 ? wave_on_entries(replica) : 0;
-    begin_write(replica, ready, has_partner && !linger_ns ? PARTNER_LINGER_NS : linger_ns);
+    if (ready->has_append)
+        begin_write(replica, ready, ready->entry_count > 0 ? wave_on_entries(replica) : 0);
 }
 
 /* ---- persist: completing a write ---- */
@@ -307,9 +304,8 @@ handle_ready(struct replica *replica)
     raft_take_ready(replica->raft, &ready);
     if (audit_is_on())
         audit_raft_taken(replica, &ready);
-    bool has_partner = ready.entry_count > 0 && partner_on_entry(replica, ready.entries);
     send_ready(replica, &ready);
-    persist_ready(replica, &ready, has_partner);
+    persist_ready(replica, &ready);
     if (replica->phase == REPLICA_FAILED) {
         raft_ready_deinit(&ready);
         return false;

@@ -185,8 +185,7 @@ has_only_held_writes(const struct replica *replica)
 /*
  * Returns whether to delay the next entry so that it collects more writes (group commit). It waits
  * while the previous entry is in flight, and then until most of that entry's clients have sent
- * their next write. If the clients alternate in two halves, a complete half is proposed as soon as
- * the other half is committed.
+ * their next write.
  */
 static bool
 awaits_more_writes(struct replica *replica, uint32_t count, size_t bytes, uint64_t now_ns)
@@ -202,9 +201,6 @@ awaits_more_writes(struct replica *replica, uint32_t count, size_t bytes, uint64
         return count < replica->writers.count &&
                group_commit_until(replica, replica->writers.end_ns, now_ns);
     const struct proposal *last = LIST_ENTRY(replica->proposals.prev, struct proposal, link);
-    if (replica->writers.in_halves && count >= replica->writers.count &&
-        raft_figures(replica->raft).commit >= last->index)
-        return false;
     return group_commit_until(replica, last->begun_ns + GROUP_COMMIT_NS_MAX, now_ns);
 }
 

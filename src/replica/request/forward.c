@@ -64,7 +64,7 @@ add_item(struct peer *peer, const struct request *request, struct envelope_forwa
         envelope_begin_items(&peer->forwards, ENVELOPE_FORWARD, host->forwarding.session,
                              peer->token);
     item->is_packed =
-        peer->takes_texts && peer->token != 0 &&
+        peer->token != 0 &&
         texts_pack(&host->driver->texts, host->options.machine_ops, request->command,
                    request->in_session ? SESSIONS_HEAD_BYTES : 0, request->texts_form, &packed);
     if (item->is_packed)
@@ -351,10 +351,8 @@ take_token(struct host *host, struct peer *peer, const struct envelope_reply *re
 {
     uint64_t rejected = reply->id;
     bool fits = peer->token == rejected;
-    if (fits) {
+    if (fits)
         peer->token = token;
-        peer->takes_texts = reply->reply.count > 0 && reply->reply.data[0] & ENVELOPE_TAKES_TEXTS;
-    }
     for (uint32_t i = 0; i < host->group_count; i++)
         list_for_each_safe (link, &host->groups[i]->forwarded) {
             struct request *request = LIST_ENTRY(link, struct request, link);

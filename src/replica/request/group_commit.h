@@ -16,8 +16,5 @@ bool group_commit_until(struct replica *replica, uint64_t end_ns, uint64_t now_n
  * @answered requests, and @queued others are waiting. */
 void group_commit_expect(struct returning *returning, uint32_t queued, uint32_t answered,
                          uint64_t begun_ns, uint64_t now_ns);
-/* group_commit_on_request - count a client that has returned with a new request. Without these
- * calls, batches are never split into halves. */
-void group_commit_on_request(struct returning *returning, uint64_t now_ns);
 
 #endif

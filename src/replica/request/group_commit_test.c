@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/*
- * Goal: clients are awaited together where a commit takes longer than they do, and in halves where
- * they are many and slow; one pause changes nothing, and a lone client never waits.
- */
+/* Goal: a batch waits for most of the last one's clients, and only briefly. A lone client never
+ * waits, and one pause hardly changes the estimate of a commit's time. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,61 +11,33 @@
 #include "replica/request/group_commit.h"
 #include "replica/state/replica.h"
 
-struct load {
-    struct returning returning;
-    uint64_t now_ns;
-};
-
-/* How many are awaited after @rounds in which @clients come one by one and are committed. */
-static uint32_t
-awaited(struct load *load, uint32_t rounds, uint32_t clients, uint64_t pace_us, uint64_t commit_us)
+static void
+test_most_clients_are_awaited(void **state)
 {
-    for (uint32_t round = 0; round < rounds; round++) {
-        for (uint32_t i = 0; i < clients; i++)
-            group_commit_on_request(&load->returning, load->now_ns += pace_us * US_NS);
-        uint64_t begun_ns = load->now_ns;
-        load->now_ns += commit_us * US_NS;
-        group_commit_expect(&load->returning, 0, clients, begun_ns, load->now_ns);
-        assert_in_range(load->returning.end_ns - load->now_ns, 1, GROUP_COMMIT_NS_MAX);
-    }
-    return load->returning.count;
+    struct returning returning = {0};
+    group_commit_expect(&returning, 3, 100, 0, 300 * US_NS);
+    assert_in_range(returning.count, 3 + 51, 3 + 99);
+    assert_int_equal(returning.end_ns, 600 * US_NS);
+    group_commit_expect(&returning, 0, 1, 0, 300 * US_NS);
+    assert_int_equal(returning.count, 0);
 }
 
 static void
-test_halves_while_clients_are_slower_than_disks(void **state)
+test_a_pause_changes_little(void **state)
 {
-    struct load load = {0};
-    assert_int_equal(awaited(&load, 30, 100, 10, 5000), 80);
-    assert_int_equal(awaited(&load, 30, 100, 10, 300), 45);
-    assert_int_equal(awaited(&load, 30, 100, 1, 300), 80);
-}
-
-static void
-test_a_pause_changes_nothing(void **state)
-{
-    struct load load = {0};
-    assert_int_equal(awaited(&load, 30, 100, 1, 300), 80);
-    load.now_ns += 60000000 * US_NS;
-    assert_int_equal(awaited(&load, 1, 100, 1, 300), 80);
-}
-
-static void
-test_few_stay_together(void **state)
-{
-    struct load load = {0};
-    assert_int_equal(awaited(&load, 30, 32, 100, 300), 14);
-    assert_int_equal(awaited(&load, 30, 31, 100, 300), 24);
-    assert_int_equal(awaited(&load, 30, 10, 100, 300), 8);
-    assert_int_equal(awaited(&load, 1, 1, 100, 300), 0);
+    struct returning returning = {0};
+    group_commit_expect(&returning, 0, 100, 0, 300 * US_NS);
+    group_commit_expect(&returning, 0, 100, SECOND_NS, 60 * SECOND_NS);
+    assert_int_equal(returning.end_ns, 60 * SECOND_NS + GROUP_COMMIT_NS_MAX);
+    assert_in_range(returning.round_ns, 300 * US_NS, 600 * US_NS);
 }
 
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_halves_while_clients_are_slower_than_disks),
-        cmocka_unit_test(test_a_pause_changes_nothing),
-        cmocka_unit_test(test_few_stay_together),
+        cmocka_unit_test(test_most_clients_are_awaited),
+        cmocka_unit_test(test_a_pause_changes_little),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,6 @@
 #include "replica/replica.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
-#include "replica/request/group_commit.h"
 #include "replica/request/lock_queue.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
@@ -168,8 +167,6 @@ request_enqueue(struct replica *replica, struct request *request)
     replica->host->requests.pending_bytes += charged_bytes(request);
     if (audit_is_on())
         audit_begin(request);
-    if (request->kind == REPLICA_WRITE && !wave_is_on(replica->host))
-        group_commit_on_request(&replica->writers, skein_now_ns());
 }
 
 void

@@ -87,12 +87,6 @@ bit_of_leader(const struct replica *replica)
     return leader && leader != replica->host->options.node ? bit_of(leader) : 0;
 }
 
-bool
-wave_has_asked(const struct host *host, uint32_t node)
-{
-    return host->driver->wave.asked & bit_of(node);
-}
-
 static void
 on_release(struct group_commit_write *write)
 {

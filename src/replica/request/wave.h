@@ -41,8 +41,6 @@ bool wave_holds(const struct request *request);
 void wave_leave(struct wave *wave, struct request *request);
 /* wave_turn - release the next wave if it is due, and signal its groups. */
 void wave_turn(struct wave *wave, uint64_t now_ns);
-/* wave_has_asked - whether the last wave has probably forwarded a write to @node. */
-bool wave_has_asked(const struct host *host, uint32_t node);
 /* wave_on_entries - @replica is about to log entries. **Returns** how long that write may wait for
  * other entries of the last wave. */
 uint32_t wave_on_entries(struct replica *replica);

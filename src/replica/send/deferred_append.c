@@ -11,13 +11,6 @@
 /* Such appends leave when they are already committed, which shows nothing of who is quickest. So
  * all followers get the first entry after each multiple of this time at once. */
 #define RACE_NS UINT64_C(1000000000)
-/* Only a heartbeat tells a follower how much of its log the others still need. */
-#define OMITTED_COUNT_MAX 15u
-/* A follower that has acknowledged nothing for so many ticks gets its appends, and then heartbeats.
- */
-#define IDLE_TICK_COUNT_MAX 2u
-/* A follower may thus hear nothing for three ticks, which must be far from an election. */
-#define OMITTING_ELECTION_TICKS_MIN 8u
 
 /* The clients of a partition wait at its leader, so none waits for a follower's log. */
 static bool
@@ -33,16 +26,7 @@ deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t ind
     if (!view || view->accepted_index == index)
         return;
     view->accepted_index = index;
-    view->idle_tick_count = 0;
     view->accepted_order = ++replica->accepted_count;
-}
-
-void
-deferred_append_prefer(struct replica *replica, uint32_t node)
-{
-    struct peer_view *view = replica_view(replica, node);
-    if (view)
-        view->accepted_order = 0;
 }
 
 void
@@ -95,35 +79,11 @@ deferred_append_on_append(struct replica *replica, struct peer *peer,
     if (peer->appends.count == 0)
         peer->appends_due_ns = due_ns(replica->host, now_ns);
     bool is_alone = is_sparse(replica->host, peer, now_ns) && !buggify("load.appends_are_dense");
-    view->is_dense = now_ns - peer->appended_ns < GAP_NS_MAX;
     peer->appended_ns = now_ns;
     if (is_alone || view->awaits_append || !is_spare(replica, message))
         peer->appends_due_ns = 0;
     sometimes_if(peer->appends_due_ns != 0, "commit.append_deferred");
     view->awaits_append = false;
-}
-
-bool
-deferred_append_replaces(struct replica *replica, const struct peer *peer,
-                         const struct raft_message *heartbeat, uint64_t now_ns)
-{
-    const struct host *host = replica->host;
-    skein_assert(heartbeat->type == RAFT_HEARTBEAT);
-    /* Reads, leases and falling asleep depend on the heartbeat itself. */
-    if (!may_wait_longer(host) || heartbeat->context != 0 || host->options.lease_drift_ppm ||
-        host->options.election_ticks < OMITTING_ELECTION_TICKS_MIN)
-        return false;
-    struct peer_view *view = view_at(replica, (uint32_t)(peer - host->peers));
-    bool is_flowing = view->is_dense && now_ns - peer->appended_ns < host->options.tick_ns * 3 / 4;
-    if (!is_flowing || view->idle_tick_count == IDLE_TICK_COUNT_MAX ||
-        view->omitted_count == OMITTED_COUNT_MAX) {
-        view->omitted_count = 0;
-        return false;
-    }
-    view->omitted_count++;
-    if (++view->idle_tick_count == IDLE_TICK_COUNT_MAX)
-        view->awaits_append = true;
-    return true;
 }
 
 void

@@ -19,8 +19,8 @@
  * follower stops answering.
  *
  * Each partition of a large cluster gets only an entry or two in that time. To batch more, its
- * appends are deferred again and again, for up to about two ticks, as long as commits keep up
- * without them. While entries flow, appends also take the place of most heartbeats.
+ * appends are deferred again and again, until the next heartbeat, as long as commits keep up
+ * without them.
  *
  * Nothing here suspends.
  */
@@ -37,10 +37,6 @@
  * up to @index. */
 void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
 
-/* deferred_append_prefer - treat @node as the quickest follower, which gets the next append without
- * delay, provided that it has caught up. */
-void deferred_append_prefer(struct replica *replica, uint32_t node);
-
 /* deferred_append_hurry - do not defer the next append to @node, which waits for it
  * (request/wave.h). */
 void deferred_append_hurry(struct replica *replica, uint32_t node);
@@ -49,11 +45,6 @@ void deferred_append_hurry(struct replica *replica, uint32_t node);
  * @message to them. */
 void deferred_append_on_append(struct replica *replica, struct peer *peer,
                                const struct raft_message *message, uint64_t now_ns);
-
-/* deferred_append_replaces - whether to omit @heartbeat, because @peer keeps acknowledging entries.
- * Raft tolerates the loss of any heartbeat. */
-bool deferred_append_replaces(struct replica *replica, const struct peer *peer,
-                              const struct raft_message *heartbeat, uint64_t now_ns);
 
 /* deferred_append_prolong - if @peer's appends are due but still few, let them wait another period.
  */

@@ -151,39 +151,6 @@ test_the_appends_of_several_groups_are_due_together(void **state)
     }
 }
 
-static void
-test_appends_replace_heartbeats_only_while_they_are_acknowledged(void **state)
-{
-    const struct raft_message beat = {.type = RAFT_HEARTBEAT};
-    const struct raft_message read = {.type = RAFT_HEARTBEAT, .context = 1};
-    begin();
-    driver.group_count = 2;
-    host.options.is_partition = true;
-    host.options.tick_ns = 50 * MS_NS;
-    host.options.election_ticks = 10;
-    const struct peer *slow = host_peer(&host, 3);
-    assert_false(deferred_append_replaces(&leader, slow, &beat, now_ns)); /* after a lone entry */
-    append_after(MS_NS);
-    commit_by("24");
-    assert_false(deferred_append_replaces(&leader, slow, &read, now_ns));
-    assert_false(
-        deferred_append_replaces(&leader, host_peer(&host, 5), &beat, now_ns + 50 * MS_NS));
-    assert_true(deferred_append_replaces(&leader, slow, &beat, now_ns));
-    assert_true(deferred_append_replaces(&leader, slow, &beat, now_ns));
-    assert_true(append_after(MS_NS) & 1u << 3);
-    assert_false(deferred_append_replaces(&leader, slow, &beat, now_ns));
-    uint32_t sent_count = 0;
-    for (uint32_t tick = 0; tick < 100; tick++) {
-        commit_by("2453");
-        sent_count += !deferred_append_replaces(&leader, slow, &beat, now_ns);
-        append_after(MS_NS);
-    }
-    assert_in_range(sent_count, 1, 20);
-    commit_by("2453");
-    host.options.lease_drift_ppm = 1000;
-    assert_false(deferred_append_replaces(&leader, slow, &beat, now_ns));
-}
-
 int
 main(void)
 {
@@ -195,7 +162,6 @@ main(void)
         cmocka_unit_test(test_only_voters_of_one_configuration_are_counted_on),
         cmocka_unit_test(test_a_node_that_waits_for_an_append_gets_it),
         cmocka_unit_test(test_the_appends_of_several_groups_are_due_together),
-        cmocka_unit_test(test_appends_replace_heartbeats_only_while_they_are_acknowledged),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -116,9 +116,6 @@ outbox_send_raft(struct replica *replica, const struct raft_message *message)
     struct peer *peer = host_peer(host, replica_raft_node(message->to));
     if (!peer)
         return;
-    if (message->type == RAFT_HEARTBEAT && message->context == 0 &&
-        deferred_append_replaces(replica, peer, message, skein_now_ns()))
-        return;
     struct wire_writer *out = message->type == RAFT_APPEND ? &peer->appends : &peer->signs;
     /* A bulk append travels alone, because the link sends it with a lower priority. */
     bool is_bulk = bulk_is_append(message);

@@ -14,15 +14,6 @@
 
 /* ---- driver/driver.h ---- */
 
-#define PARTNER_COUNT 128u
-
-/* A node that leads another partition with the same members, which members_hash identifies
- * (replica/driver/partner.h). */
-struct partner {
-    uint64_t members_hash, until_ns;
-    uint32_t node;
-};
-
 struct driver {
     struct skein_scope fibers;
     struct skein_waitq wake;
@@ -43,7 +34,6 @@ struct driver {
     struct outcomes outcomes;
     struct last_replies_pool *last_replies; /* session/last_replies.h; may be NULL */
     struct texts texts; /* the text cache for forwarded commands, in both directions */
-    struct partner partners[PARTNER_COUNT]; /* indexed by members_hash */
 };
 
 /* One host's scheduling state in its driver. */

@@ -86,8 +86,7 @@ struct peer {
     uint64_t write_rate;   /* as it last reported: propose/propose.h */
     /* Its load as a leader (balance.h), and when its last status came. */
     uint64_t load, status_msg_ns;
-    uint64_t token;   /* the token that its process gave us for forwarding; 0 if none */
-    bool takes_texts; /* The process that gave this token accepts packed texts (replica/texts.h). */
+    uint64_t token;             /* the token that its process gave us for forwarding; 0 if none */
     struct path_evidence path;  /* when its replicas were heard, and whether they answer */
     struct wire_writer appends; /* the pending message with the Raft cores' appends to it */
     /* The pending message with all other, short and urgent, Raft messages. */

@@ -62,9 +62,6 @@ struct member_change {
 struct peer_view {
     bool beat_answered;      /* it has answered the last tick's heartbeat */
     bool awaits_append;      /* deferred_append.h: the next append to it must not be deferred */
-    bool is_dense;           /* deferred_append.h: the last two appends were close together */
-    uint8_t idle_tick_count; /* deferred_append.h: ticks since it acknowledged new entries */
-    uint8_t omitted_count;   /* deferred_append.h: heartbeats omitted in a row */
     uint32_t beat_rank_next; /* how many peers answered the last tick's heartbeat before it */
     /* beat_rank_next for the previous tick; REPLICA_NO_RANK if the peer did not answer. */
     uint64_t beat_rank;

@@ -52,16 +52,11 @@ struct replica_order {
 /* Group commit's estimate of the clients that were just answered and will soon send their next
  * request (group_commit.c). */
 struct returning {
-    uint32_t count;  /* the next batch waits until this many requests are queued */
-    uint64_t end_ns; /* the time at which it stops waiting for them */
-    bool in_halves;  /* `count` is half of the clients, because two halves take turns */
-    /* For the last batch that was answered: when it was answered, how many of its clients are
-     * expected to send again, how many have done so, and when the latest of those did. */
-    uint64_t answered_ns;
-    uint32_t awaited_count, back_count;
-    uint64_t last_ns;
-    /* Moving averages of the duration of a round, and of the interval between returning clients. */
-    uint64_t round_ns, pace_ns;
+    uint32_t count;         /* the next batch waits until this many requests are queued */
+    uint64_t end_ns;        /* the time at which it stops waiting for them */
+    uint64_t answered_ns;   /* when the last batch was answered */
+    uint32_t awaited_count; /* how many of its clients are expected to send again */
+    uint64_t round_ns;      /* a moving average of the time that a batch takes */
 };
 
 /* ---- request/reads.h ---- */

@@ -97,8 +97,7 @@ struct envelope_forward {
     /* The stamp is encoded only if its origin is not 0. It then precedes left_ns, and the kind has
      * bit 4 set. The stamp's u64 number follows if bit 3 is set. */
     struct order_stamp stamp;
-    /* The command is packed (replica/texts.h), and a byte with the value 7 precedes the kind. This
-     * is allowed only if the peer has sent its token with ENVELOPE_TAKES_TEXTS. */
+    /* The command is packed (replica/texts.h), and a byte with the value 7 precedes the kind. */
     bool is_packed;
 };
 
@@ -123,7 +122,7 @@ enum envelope_outcome {
     ENVELOPE_OUTCOME_END
 };
 
-/* A feature bit in the first byte of an ENVELOPE_SESSION reply. */
+/* The byte of an ENVELOPE_SESSION reply. Without it, release 0.10.0 packs no commands. */
 #define ENVELOPE_TAKES_TEXTS 2u
 
 #define ENVELOPE_STAGE_COUNT 4
