@@ -824,7 +824,7 @@ HOST_SCENARIO(bad_messages)
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
         check_cuts(&last[kinds[i]]);
     expect_field(&last[ENVELOPE_FORWARD], 25, 8, 1, 0);
-    expect_field(&last[ENVELOPE_FORWARD], 33, 1, 0x58 | ENVELOPE_MORE, 0x58 | ENVELOPE_REQUEST_END);
+    expect_field(&last[ENVELOPE_FORWARD], 33, 1, 0x18 | ENVELOPE_MORE, 0x18 | ENVELOPE_REQUEST_END);
     expect_field(&last[ENVELOPE_FORWARD_REPLY], 29, 1, 0x80 | ENVELOPE_PIECE,
                  0x80 | ENVELOPE_OUTCOME_END);
     expect_field(&last[ENVELOPE_STATUS_MSG], 1, 1, UINT8_MAX, 0);
