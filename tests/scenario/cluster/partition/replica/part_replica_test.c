@@ -268,7 +268,9 @@ PARTITION_SCENARIO(report_replicas, {3, .manual = true}, SKEIN_PARTITION_RANGES)
 
 static struct {
     uint32_t epoch;
-    bool takes_delta, has_delta;
+    uint8_t flags;
+    int status;
+    bool has_delta;
     uint32_t silent_count, silent_node;
     size_t map_bytes;
     uint64_t took_ms;
@@ -282,7 +284,7 @@ poll_the_root(struct skein_partitions *node)
     uint64_t begun_ns = skein_now_ns();
     wire_put_u32(&out, poll.epoch);
     partition_node_encode(&out, &shard->host->options.self);
-    wire_put_u8(&out, poll.takes_delta);
+    wire_put_u8(&out, poll.flags);
     const struct partition_room room = measure_put_report(shard->host, true, &out);
     wire_put_u16(&out, 0); /* its rank, and that it has not just started */
     partition_room_encode(&out, &room);
@@ -291,25 +293,30 @@ poll_the_root(struct skein_partitions *node)
         PARTITION_DIRECTORY,
         0,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    EXPECT(call_one(shard, &call, soon()) == 0);
+    poll.status = call_one(shard, &call, soon());
+    wire_writer_deinit(&out);
+    if (poll.status < 0)
+        return;
     struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
-    EXPECT(wire_get_u8(&in) == 1);
+    EXPECT(wire_get_u8(&in) == (poll.flags | 1));
     poll.silent_count = wire_get_u16(&in);
     for (uint32_t i = 0; i < poll.silent_count; i++)
         poll.silent_node = wire_get_u16(&in);
+    if (poll.flags)
+        EXPECT(wire_get_u32(&in) != 0); /* the root's edition */
     poll.map_bytes = wire_left(&in);
     poll.has_delta = delta_is(bytes_borrow(in.at, wire_left(&in)));
     poll.took_ms = ms_since(begun_ns);
     bytes_unref(&call.call.reply);
-    wire_writer_deinit(&out);
 }
 
 static void
 poll_from(uint32_t epoch, bool takes_delta)
 {
     poll.epoch = epoch;
-    poll.takes_delta = takes_delta;
+    poll.flags = takes_delta ? 3 : 0; /* a delta and the edition, or neither */
     (void)run_on(4, poll_the_root);
+    EXPECT_IS(poll.status, 0);
 }
 
 static void
@@ -328,6 +335,9 @@ PARTITION_SCENARIO(answer_polls, {3, .partition_count = 4, .manual = true})
     uint32_t epoch = (uint32_t)t.status.epoch;
     poll_from(epoch, true);
     EXPECT(poll.map_bytes == 0 && poll.silent_count == 0 && poll.took_ms / 100 == 10);
+    poll.flags = 1; /* as release 0.9.0 polls */
+    (void)run_on(4, poll_the_root);
+    EXPECT_IS(poll.status, -SKEIN_EFORMAT);
     set_move_rate(MIB);
     poll_from(epoch, false);
     size_t whole_bytes = poll.map_bytes;
