@@ -255,13 +255,15 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     struct bytes value;
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
         return -SKEIN_ENOTFOUND;
+    struct table_guard *guard = guard_of(table);
+    if (guard && guard->undo && !table->origin)
+        table_undo_forget_read(guard->undo);
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
                            : ops->get(table->inner, key, key_bytes, &value);
     if (rc == 0 && table_hides(table, key, key_bytes)) {
         bytes_unref(&value);
         rc = -SKEIN_ENOTFOUND;
     }
-    struct table_guard *guard = guard_of(table);
     if (guard && guard->is_foreign)
         note_lookup(guard, key, key_bytes, rc == 0);
     if (guard && guard->lookups) {

@@ -6,6 +6,11 @@
 
 #include "base/mem.h"
 
+struct table_row_use {
+    struct bytes key;
+    size_t rank;
+};
+
 static int
 compare_keys(struct bytes a, struct bytes b)
 {
@@ -22,8 +27,10 @@ compare_uses(const void *a, const void *b)
     return order != 0 ? order : (first->rank > second->rank) - (first->rank < second->rank);
 }
 
-void
-table_find_repeats(struct table_row_use *uses, size_t count, bool *out_is_repeat)
+/* Reorders @uses, and sets @out_is_repeat[rank] for each whose key also occurs with a lower rank.
+ */
+static void
+find_repeats(struct table_row_use *uses, size_t count, bool *out_is_repeat)
 {
     if (count > 1)
         qsort(uses, count, sizeof *uses, compare_uses);
@@ -48,7 +55,7 @@ table_changes_condense(struct wire_writer *changes)
     for (size_t left = count; table_change_next(&in, &change); left--)
         if (change.kind == TABLE_CHANGE_PUT || change.kind == TABLE_CHANGE_REMOVAL)
             uses[use_count++] = (struct table_row_use){change.key, left - 1};
-    table_find_repeats(uses, use_count, is_repeat);
+    find_repeats(uses, use_count, is_repeat);
     in = wire_reader_of(changes->data, changes->count);
     for (const uint8_t *start = in.at; table_change_next(&in, &change); start = in.at) {
         if (is_repeat[--count])

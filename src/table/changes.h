@@ -64,13 +64,4 @@ table_is_condensing_due(size_t bytes, size_t condensed_bytes)
     return bytes > 2 * condensed_bytes + ((size_t)1 << 20);
 }
 
-struct table_row_use {
-    struct bytes key;
-    size_t rank;
-};
-
-/* table_find_repeats - reorder @uses, and set @out_is_repeat[rank] for each whose key also occurs
- * with a lower rank. That array must begin zeroed. */
-void table_find_repeats(struct table_row_use *uses, size_t count, bool *out_is_repeat);
-
 #endif

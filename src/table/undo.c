@@ -4,13 +4,15 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/hash/crc32c.h"
 #include "base/mem.h"
 #include "skein/error.h"
-#include "table/changes.h"
 
 /* A log that one large command has grown beyond these sizes is not kept for the next command. */
 #define KEPT_STEP_COUNT_MAX 1024u
 #define KEPT_KEY_BYTES_MAX ((size_t)128 << 10)
+#define UNINDEXED_BYTES_MAX ((size_t)1 << 20)
+#define PROBE_COUNT_MAX 64u
 
 struct undo_step {
     struct table_snapshot *cleared; /* all rows before a clear; NULL for a change of one row */
@@ -33,6 +35,12 @@ forget_read(struct table_undo *undo)
     bytes_unref(&undo->steps[undo->count].value);
     undo->keys.count = undo->steps[undo->count].key_at;
     undo->has_read = false;
+}
+
+void
+table_undo_forget_read(struct table_undo *undo)
+{
+    forget_read(undo);
 }
 
 void
@@ -66,43 +74,66 @@ held_bytes(const struct undo_step *step)
     return sizeof *step + step->key_bytes + step->value.count;
 }
 
-/* Keeps only the first step of each row, because that one is reverted last. */
-static __attribute__((noinline)) void
-condense(struct table_undo *undo)
+/*
+ * Only a row's first step is needed, because that one is reverted last. A large log therefore has a
+ * hash table of its rows. A slot holds 32 bits of key_at, 15 of the hash, and 17 of one more than
+ * key_bytes. A search is short even for keys that collide on purpose, because a row that is missed
+ * only gets another step.
+ */
+
+/* **Returns** the slot that has @key, or the free one for it, or NULL. */
+static uint64_t *
+find_slot(const struct table_undo *undo, struct bytes key, uint32_t *out_tag)
 {
-    struct table_row_use *uses = mem_alloc(undo->count * sizeof *uses);
-    bool *is_repeat = mem_zalloc(undo->count * sizeof *is_repeat);
-    size_t count = undo->count, use_count = 0;
-    skein_assert(!undo->has_read);
-    for (size_t i = 0; i < count; i++) {
-        const struct undo_step *step = &undo->steps[i];
+    _Static_assert(TABLE_KEY_BYTES_MAX + 1 < 1 << 17, "the length fits");
+    const uint32_t hash = crc32c(0, key.data, key.count);
+    *out_tag = (hash * 0x9e3779b1u >> 17 << 17) | (uint32_t)(key.count + 1);
+    for (size_t i = 0; i < PROBE_COUNT_MAX; i++) {
+        uint64_t *slot = &undo->slots[(hash + i) & (undo->slot_count - 1)];
+        if (*slot == 0 ||
+            ((uint32_t)*slot == *out_tag &&
+             (key.count == 0 || memcmp(undo->keys.data + (*slot >> 32), key.data, key.count) == 0)))
+            return slot;
+    }
+    return NULL;
+}
+
+static bool
+has_row(const struct table_undo *undo, struct bytes key)
+{
+    const uint64_t *slot = find_slot(undo, key, &(uint32_t){0});
+    return slot && *slot != 0;
+}
+
+static void
+enter_step(struct table_undo *undo, const struct undo_step *step)
+{
+    uint32_t tag;
+    uint64_t *slot = find_slot(undo, bytes_borrow(key_of(undo, step), step->key_bytes), &tag);
+    if (slot && step->key_at <= UINT32_MAX)
+        *slot = (uint64_t)step->key_at << 32 | tag;
+}
+
+static __attribute__((noinline)) void
+index_rows(struct table_undo *undo)
+{
+    undo->slot_count = PROBE_COUNT_MAX;
+    while (undo->slot_count < 2 * undo->count)
+        undo->slot_count *= 2;
+    mem_free(undo->slots);
+    undo->slots = mem_zalloc(undo->slot_count * sizeof *undo->slots);
+    for (const struct undo_step *step = undo->steps; step < undo->steps + undo->count; step++)
         if (!step->cleared)
-            uses[use_count++] =
-                (struct table_row_use){bytes_borrow(key_of(undo, step), step->key_bytes), i};
-    }
-    table_find_repeats(uses, use_count, is_repeat);
-    undo->count = undo->keys.count = undo->bytes = 0;
-    for (size_t i = 0; i < count; i++) {
-        struct undo_step step = undo->steps[i];
-        if (is_repeat[i]) {
-            bytes_unref(&step.value);
-            continue;
-        }
-        if (step.key_bytes > 0)
-            memmove(undo->keys.data + undo->keys.count, key_of(undo, &step), step.key_bytes);
-        step.key_at = undo->keys.count;
-        undo->keys.count += step.key_bytes;
-        undo->bytes += held_bytes(&step);
-        undo->steps[undo->count++] = step;
-    }
-    undo->condensed_bytes = undo->bytes;
-    mem_free(is_repeat);
-    mem_free(uses);
+            enter_step(undo, step);
 }
 
 int
 table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
 {
+    if (undo->slots && has_row(undo, key)) {
+        forget_read(undo);
+        return 0;
+    }
     if (!was_read_last(undo, key)) {
         struct bytes value = {0};
         forget_read(undo);
@@ -113,9 +144,12 @@ table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes k
         bytes_unref(&value);
     }
     undo->has_read = false;
-    undo->bytes += held_bytes(&undo->steps[undo->count++]);
-    if (table_is_condensing_due(undo->bytes, undo->condensed_bytes))
-        condense(undo);
+    const struct undo_step *step = &undo->steps[undo->count++];
+    undo->bytes += held_bytes(step);
+    if (undo->bytes > UNINDEXED_BYTES_MAX && undo->count > undo->slot_count / 4 * 3)
+        index_rows(undo);
+    else if (undo->slots)
+        enter_step(undo, step);
     return 0;
 }
 
@@ -173,7 +207,10 @@ table_undo_forget(struct table_undo *undo, struct table *table)
         if (undo->steps[i].cleared)
             table->ops->snapshot_release(undo->steps[i].cleared);
     }
-    undo->count = undo->keys.count = undo->bytes = undo->condensed_bytes = 0;
+    undo->count = undo->keys.count = undo->bytes = undo->slot_count = 0;
+    if (undo->slots)
+        mem_free(undo->slots);
+    undo->slots = NULL;
     if (undo->capacity > KEPT_STEP_COUNT_MAX || undo->keys.capacity > KEPT_KEY_BYTES_MAX)
         table_undo_deinit(undo);
 }

@@ -16,7 +16,9 @@ struct table_undo {
     struct wire_writer keys;
     /* steps[count] is the row that was read last, and its key follows the others. */
     bool has_read;
-    size_t bytes, condensed_bytes; /* that the steps hold, and held when last condensed */
+    size_t bytes;    /* that the steps hold */
+    uint64_t *slots; /* a hash table of the steps' rows, once the log is large; or NULL */
+    size_t slot_count;
 };
 
 /* table_undo_note_row - call this before the row @key changes. With @is_hidden, the row counts as
@@ -27,6 +29,9 @@ int table_undo_note_row(struct table_undo *undo, struct table *table, struct byt
  * lookup of table_undo_note_row if the same row changes next. */
 void table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
                           const struct bytes *value);
+/* table_undo_forget_read - release that value before the next lookup, which can then reuse its
+ * buffer. */
+void table_undo_forget_read(struct table_undo *undo);
 /* table_undo_note_clear - call this before the table is cleared. */
 void table_undo_note_clear(struct table_undo *undo, struct table *table);
 

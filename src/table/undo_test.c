@@ -112,9 +112,38 @@ repeated_changes_are_condensed(void **state)
     table->ops->close(table);
 }
 
+static void
+a_large_log_restores_every_row(void **state)
+{
+    enum { KEY_COUNT = 40000 };
+    struct table *table;
+    struct table_undo undo = {0};
+    struct bytes value;
+    assert_int_equal(table_memtable_open(&table), 0);
+    for (uint32_t key = 0; key < KEY_COUNT; key += 2)
+        assert_int_equal(table->ops->put(table, &key, 4, bytes_borrow(&key, 4)), 0);
+    for (uint32_t step = 0; step < 3 * KEY_COUNT; step++) {
+        const uint32_t key = step * 7919 % KEY_COUNT;
+        assert_int_equal(table_undo_note_row(&undo, table, bytes_borrow(&key, 4), false), 0);
+        assert_int_equal(table->ops->put(table, &key, 4, bytes_borrow("new", 3)), 0);
+    }
+    assert_true(undo.count < KEY_COUNT + KEY_COUNT / 100);
+    assert_int_equal(table_undo_revert(&undo, table), 0);
+    for (uint32_t key = 0; key < KEY_COUNT; key++) {
+        assert_int_equal(table->ops->get(table, &key, 4, &value) == 0, key % 2 == 0);
+        if (key % 2 == 0) {
+            assert_true(value.count == 4 && memcmp(value.data, &key, 4) == 0);
+            bytes_unref(&value);
+        }
+    }
+    table_undo_deinit(&undo);
+    table->ops->close(table);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(repeated_changes_are_condensed)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(repeated_changes_are_condensed),
+                                       cmocka_unit_test(a_large_log_restores_every_row)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
