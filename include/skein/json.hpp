@@ -196,7 +196,10 @@ struct json_text {
     json_text(const json_text &) = delete;
     json_text &operator=(const json_text &) = delete;
 
-    std::string finish()
+    std::string finish() { return std::string(view()); }
+
+    // The finished text, which this object owns.
+    std::string_view view()
     {
         char why[SKEIN_WHY_BYTES_MAX];
         const char *text = nullptr;
@@ -274,10 +277,18 @@ inline bool is_column(json_source source)
     return source == json_source::column || source == json_source::raw_column;
 }
 
+template <class T> void set_zero(T &value);
+
+template <class... T> void zero_members([[maybe_unused]] const members<T...> &all)
+{
+    [[maybe_unused]] size_t i = 0;
+    (set_zero(*static_cast<T *>(all.at[i++])), ...);
+}
+
 template <class T> void set_zero(T &value)
 {
     if constexpr (has_fields<T>) {
-        for_each_field(value, [](const char *, auto &field) { set_zero(field); });
+        zero_members(value.skein_fields());
     } else if constexpr (is_variant<T>) {
         set_zero(value.template emplace<0>());
     } else if constexpr (is_array<T>) {
@@ -414,14 +425,12 @@ bool read_scalar(skein_json_value in, [[maybe_unused]] json_source source, T &ou
 template <class T>
 void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value);
 
-// Whether the names differ from each other, and none has a character that JSON escapes.
-inline bool are_plain_names(const std::vector<std::string> &names)
+using reader = void(skein_json_value in, json_source source, const json_path *path, void *out);
+
+template <class T>
+void read_any(skein_json_value in, json_source source, const json_path *path, void *out)
 {
-    for (const std::string &name : names)
-        if (name.find_first_of("\\\"") != name.npos ||
-            std::count(names.begin(), names.end(), name) > 1)
-            return false;
-    return true;
+    read_json(in, source, path, *static_cast<T *>(out));
 }
 
 // Where the item after `at` begins, or else the bracket that closes `outer`.
@@ -446,6 +455,58 @@ inline bool take_key(skein_json_value outer, const std::string &name, skein_json
     return true;
 }
 
+// Sets `found` to the value of each field in `in`, and returns the last item of `in`.
+inline skein_json_value find_fields(skein_json_value in, json_source source, const json_path *path,
+                                    const field_list &list, skein_json_value *found)
+{
+    const size_t count = list.names.size();
+    skein_json_value at{};
+    std::string buffer;
+    for (size_t expected = 0;;) {
+        // Most keys come in the order of the fields or of their names, and have no escapes.
+        const bool is_sorted = source == json_source::stored || source == json_source::reply;
+        if (list.is_plain && expected < count) {
+            const size_t index = is_sorted ? list.order[expected] : expected;
+            if (take_key(in, list.names[index], at)) {
+                skein_json_next(in, &at);
+                found[index] = at;
+                expected++;
+                continue;
+            }
+        }
+        if (!skein_json_next(in, &at))
+            return at;
+        std::string_view key = unquote(at, buffer);
+        skein_json_next(in, &at);
+        bool is_known = false;
+        for (size_t i = 0; i < count; i++) {
+            const size_t index = is_sorted ? list.order[i] : i;
+            if (list.names[index] == key) {
+                found[index] = at;
+                is_known = true;
+                expected = i + 1;
+            }
+        }
+        if (!is_known && source == json_source::stored)
+            throw json_error(path_text(path), "has the unknown field " + std::string(key), in.text);
+    }
+}
+
+// Returns like find_fields.
+template <class... T>
+skein_json_value read_members(skein_json_value in, json_source source, const json_path *path,
+                              const field_list &list, [[maybe_unused]] const members<T...> &all)
+{
+    skein_json_value found[sizeof...(T) + 1] = {};
+    const skein_json_value last = find_fields(in, source, path, list, found);
+    [[maybe_unused]] json_path inner{path, nullptr, 0, in.text};
+    [[maybe_unused]] size_t i = 0;
+    ((inner.key = list.names[i].c_str(),
+      read_json(found[i], source, &inner, *static_cast<T *>(all.at[i])), i++),
+     ...);
+    return last;
+}
+
 // Of a repeated key the last value counts, as in PostgreSQL. `in` may reach beyond the object,
 // and is cut to it.
 template <class T>
@@ -464,39 +525,7 @@ void read_object(skein_json_value &in, json_source source, const json_path *path
                 read_json(at, source, &inner, out_value[inner.key]);
         }
     } else {
-        const std::vector<std::string> &names = field_names<T>();
-        std::array<skein_json_value, std::tuple_size_v<decltype(out_value.skein_fields())>> found{};
-        const size_t count = std::min(found.size(), names.size());
-        static const bool is_plain = are_plain_names(names);
-        std::string buffer;
-        for (size_t expected = 0;;) {
-            // Most keys come in the order of the fields, and have no escapes.
-            if (is_plain && expected < count && take_key(in, names[expected], at)) {
-                skein_json_next(in, &at);
-                found[expected++] = at;
-                continue;
-            }
-            if (!skein_json_next(in, &at))
-                break;
-            std::string_view key = unquote(at, buffer);
-            skein_json_next(in, &at);
-            bool is_known = false;
-            for (size_t i = 0; i < count; i++) {
-                if (names[i] == key) {
-                    found[i] = at;
-                    is_known = true;
-                    expected = i + 1;
-                }
-            }
-            if (!is_known && source == json_source::stored)
-                throw json_error(path_text(path), "has the unknown field " + std::string(key),
-                                 in.text);
-        }
-        size_t index = 0;
-        for_each_field(out_value, [&](const char *name, auto &field) {
-            json_path inner{path, name, 0, in.text};
-            read_json(found[index++], source, &inner, field);
-        });
+        at = read_members(in, source, path, fields_of<T>(), out_value.skein_fields());
     }
     in.bytes = static_cast<size_t>(next_token(in, at) + 1 - in.text);
 }
@@ -594,6 +623,20 @@ bool read_present(skein_json_value in, json_source source, [[maybe_unused]] cons
     return true;
 }
 
+// All structs have the same description in a message.
+struct any_struct {
+    SKEIN_FIELDS()
+};
+
+[[noreturn]] inline void refuse(skein_json_value in, const json_path *path,
+                                std::string (*describe)(std::string_view refused))
+{
+    if (!in.text)
+        throw json_error(path_text(path), "is missing", path ? path->object : nullptr);
+    const std::string refused = is_number(in) ? std::string(text_of(in)) : unquote(in);
+    throw json_error(path_text(path), "must be " + describe(refused), in.text);
+}
+
 // `in` has no text for a key that is absent.
 template <class T>
 void read_json(skein_json_value in, json_source source, const json_path *path, T &out_value)
@@ -607,11 +650,8 @@ void read_json(skein_json_value in, json_source source, const json_path *path, T
         } else if (in.text) {
             out_value.reset();
         }
-    } else if (!in.text) {
-        throw json_error(path_text(path), "is missing", path ? path->object : nullptr);
-    } else if (!read_present(in, source, path, out_value)) {
-        const std::string refused = is_number(in) ? std::string(text_of(in)) : unquote(in);
-        throw json_error(path_text(path), "must be " + describe_type<T>(refused), in.text);
+    } else if (!in.text || !read_present(in, source, path, out_value)) {
+        refuse(in, path, describe_type<std::conditional_t<has_fields<T>, any_struct, T>>);
     }
 }
 
@@ -624,17 +664,23 @@ inline skein_json_value parse_value(std::string_view text)
     return in;
 }
 
+inline void read_placed(const char *text, skein_json_value in, json_source source,
+                        const json_path *path, reader *read, void *out)
+{
+    try {
+        read(in, source, path, out);
+    } catch (const json_error &error) {
+        throw error.within(text);
+    }
+}
+
 // Reads `in`, which lies within `text`.
 template <class T>
 T read_within(const char *text, skein_json_value in, json_source source,
               const json_path *path = nullptr)
 {
     T value{};
-    try {
-        read_json(in, source, path, value);
-    } catch (const json_error &error) {
-        throw error.within(text);
-    }
+    read_placed(text, in, source, path, read_any<T>, __builtin_addressof(value));
     return value;
 }
 

@@ -123,13 +123,36 @@ protected:
 
     skein_table *state() const { return owner_->state_; }
 
-    template <class F> auto decode(F fn) const
+    bool get_text(const row_key &key, owned_bytes &out_text) const
+    {
+        return found(skein_table_get(state(), key.data(), key.size(), &out_text.bytes));
+    }
+
+    void put_text(const row_key &key, std::string_view text)
+    {
+        check(skein_table_write(state(), key.data(), key.size(), text.data(), text.size()));
+    }
+
+    void put_value(const row_key &key, writer *write, const void *value)
+    {
+        json_text text;
+        write(&text.out, nullptr, value, zeros::omitted);
+        put_text(key, text.view());
+    }
+
+    void read_text(std::string_view text, reader *read, void *out_value) const
     {
         try {
-            return fn();
+            read_placed(text.data(), parse_value(text), json_source::stored, nullptr, read,
+                        out_value);
         } catch (const json_error &error) {
-            fail_to_read(std::string("a row of ") + name_, error, owner_->writes_);
+            fail(error);
         }
+    }
+
+    [[noreturn]] void fail(const json_error &error) const
+    {
+        fail_to_read(std::string("a row of ") + name_, error, owner_->writes_);
     }
 
     // Visits up to `limit` rows that begin with `prefix`, from the key `first` on.
@@ -176,24 +199,29 @@ public:
 
     std::optional<Value> get(const Key &key) const
     {
-        const std::string bytes = codec::write(name(), key);
-        detail::owned_bytes value;
-        if (!found(skein_table_get(state(), bytes.data(), bytes.size(), &value.bytes)))
+        detail::owned_bytes text;
+        if (!get_text(codec::whole(name(), key), text))
             return std::nullopt;
-        return decode([&] { return read_value(detail::view_of(value.bytes)); });
+        Value value{};
+        read_value(detail::view_of(text.bytes), value);
+        return value;
     }
 
     void put(const Key &key, const Value &value = {})
     {
-        const std::string bytes = codec::write(name(), key), text = detail::to_stored(value);
-        detail::check(
-            skein_table_write(state(), bytes.data(), bytes.size(), text.data(), text.size()));
+        if constexpr (is_number) {
+            char text[24];
+            const char *end = std::to_chars(text, text + sizeof text, value).ptr;
+            put_text(codec::whole(name(), key), {text, static_cast<size_t>(end - text)});
+        } else {
+            put_value(codec::whole(name(), key), detail::write_any<Value>, std::addressof(value));
+        }
     }
 
     // Returns whether there was such a row.
     bool remove(const Key &key)
     {
-        const std::string bytes = codec::write(name(), key);
+        const detail::row_key bytes = codec::whole(name(), key);
         return found(skein_table_remove(state(), bytes.data(), bytes.size()));
     }
 
@@ -212,8 +240,10 @@ public:
 
     template <class... Parts> std::optional<row> first(const Parts &...prefix) const
     {
-        std::vector<row> rows = scan(1, prefix...);
-        return rows.empty() ? std::nullopt : std::optional<row>(std::move(rows[0]));
+        std::optional<row> found_row;
+        target into{*this, &found_row};
+        visit(codec::prefix(name(), prefix...), "", 1, keep_first, &into);
+        return found_row;
     }
 
 private:
@@ -227,26 +257,53 @@ private:
         out.add<Value>(path + ".value");
     }
 
-    static Value read_value(std::string_view text)
+    // The digits of these need no writer and no parser of JSON.
+    static constexpr bool is_number = std::is_same_v<Value, int64_t> ||
+                                      std::is_same_v<Value, uint64_t> ||
+                                      std::is_same_v<Value, int32_t> ||
+                                      std::is_same_v<Value, uint32_t>;
+
+    void read_value(std::string_view text, Value &out_value) const
     {
-        return detail::parse_json<Value>(text, detail::json_source::stored);
+        if constexpr (is_number)
+            if (detail::parse_all(text, out_value))
+                return;
+        read_text(text, detail::read_any<Value>, std::addressof(out_value));
     }
 
-    row read_row(std::string_view key, std::string_view value) const
+    void read_row(std::string_view key, std::string_view value, row &out_row) const
     {
-        return decode([&] { return row(codec::read(key), read_value(value)); });
+        try {
+            out_row.first = codec::read(key);
+        } catch (const json_error &error) {
+            fail(error);
+        }
+        read_value(value, out_row.second);
+    }
+
+    // The argument of these two visitors.
+    struct target {
+        const table &owner;
+        void *rows;
+    };
+
+    static void keep_first(void *arg, std::string_view key, std::string_view value)
+    {
+        const target &into = *static_cast<target *>(arg);
+        into.owner.read_row(key, value, static_cast<std::optional<row> *>(into.rows)->emplace());
+    }
+
+    static void keep_all(void *arg, std::string_view key, std::string_view value)
+    {
+        const target &into = *static_cast<target *>(arg);
+        into.owner.read_row(key, value, static_cast<std::vector<row> *>(into.rows)->emplace_back());
     }
 
     std::vector<row> collect(const std::string &prefix, const std::string &from, size_t limit) const
     {
         std::vector<row> rows;
-        auto add = [&](std::string_view key, std::string_view value) {
-            rows.push_back(read_row(key, value));
-        };
-        auto call = [](void *arg, std::string_view key, std::string_view value) {
-            (*static_cast<decltype(add) *>(arg))(key, value);
-        };
-        visit(prefix, from, limit, call, &add);
+        target into{*this, &rows};
+        visit(prefix, from, limit, keep_all, &into);
         return rows;
     }
 };

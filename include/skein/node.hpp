@@ -333,7 +333,7 @@ private:
 
     template <class Request> static std::string encode(const Request &value)
     {
-        const std::string name(detail::name_of<Request>());
+        const std::string name(detail::constant_name<Request>);
         return detail::to_stored(value, detail::zeros::omitted, name.c_str());
     }
 
@@ -354,15 +354,12 @@ private:
         skein_typed_request request{};
         request.edition = detail::edition_of<Request>;
         request.is_command = is_command;
+        std::string key;
+        if constexpr (detail::callbacks<Machine>::is_routed)
+            key = detail::routing_key_of_part(Machine::routing_key(value));
+        request.key = skein_bytes_static(key.data(), key.size());
         detail::owned_bytes reply;
-        if constexpr (detail::callbacks<Machine>::is_routed) {
-            const auto &key = Machine::routing_key(value);
-            const skein_key_part routing = detail::part_of(key, true);
-            request.routing = &routing;
-            reply.bytes = detail::send(caller, request, encode(value), out_cursor);
-        } else {
-            reply.bytes = detail::send(caller, request, encode(value), out_cursor);
-        }
+        reply.bytes = detail::send(caller, request, encode(value), out_cursor);
         return detail::read_reply<Reply>(detail::view_of(reply.bytes));
     }
 

@@ -254,7 +254,7 @@ struct skein_type {
     uint32_t alignment;
     bool is_wrapper;
     void (*clear_padding)(void *value); /* NULL if the compiler cannot do that */
-    uint8_t *cache;                     /* count + 1 bytes for the library */
+    uint8_t *cache;                     /* 32 * count + 1 bytes for the library */
     uint64_t reserved[4];
 };
 
@@ -282,10 +282,10 @@ struct skein_type {
     {                                                                                              \
         typedef struct tag skein_self_;                                                            \
         static const struct skein_field fields[] = {__VA_ARGS__};                                  \
-        static uint8_t cache[sizeof(fields) / sizeof(*fields) + 1];                                \
-        _Static_assert(sizeof(cache) <= 256, "a struct has at most 255 fields");                   \
+        static uint8_t cache[32 * (sizeof(fields) / sizeof(*fields)) + 1];                         \
+        _Static_assert(sizeof(cache) / 32 <= 255, "a struct has at most 255 fields");              \
         static const struct skein_type type = {                                                    \
-            .name = #tag, .fields = fields, .count = sizeof(cache) - 1,                            \
+            .name = #tag, .fields = fields, .count = sizeof(cache) / 32,                           \
             .bytes = sizeof(struct tag), .alignment = _Alignof(struct tag),                        \
             .is_wrapper = (wraps), .cache = cache,                                                 \
             .clear_padding = SKEIN_KNOWS_PADDING_ ? skein_padding_of_##tag : NULL};                \

@@ -292,8 +292,8 @@ int skein_typed_stream(struct skein_caller *caller, const char *prefix,
 /* ---- what the macros and skein/node.hpp are made of; do not use any of it directly ---- */
 
 struct skein_typed_request {
-    struct skein_bytes text;              /* {"NAME": VALUE} */
-    const struct skein_key_part *routing; /* NULL unless it is routed */
+    struct skein_bytes text; /* {"NAME": VALUE} */
+    struct skein_bytes key;  /* as skein_key_of_row gives it; empty unless it is routed */
     uint16_t edition;
     bool is_command;
     /* If this is set, all partitions are asked, as by skein_partitions_read_all. */

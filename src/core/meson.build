@@ -44,7 +44,7 @@ core_lib = static_library('skein_core', core_sync, core_future, core_shards, cor
   'process/health_watch.c', 'process/log_stderr.c', 'fiber/crash.c', 'fiber/deep_stack.c', 'fiber/overflow.c', 'sched/sanitizer.c', 'fiber/scope.c', 'shard/shard.c', 'shard/shard_metrics.c', 'stack/stack.c',
   'stack/stack_budget.c', 'stack/stack_metrics.c', 'stack/stack_slab.c', 'fiber/task.c', 'sched/timer.c', 'sched/timer_public.c', 'fiber/wait.c',
   'backend/entropy.c', 'json/check.c', 'json/explain.c', 'json/reader.c', 'json/words.c', 'json/writer.c',
-  'type/arena.c', 'type/key.c', 'type/read.c', 'type/scalar.c', 'type/type.c', 'type/write.c',
+  'type/arena.c', 'type/key.c', 'type/quick.c', 'type/read.c', 'type/scalar.c', 'type/type.c', 'type/write.c',
   backend_sources, 'trace/span.c', 'trace/traceparent.c',
   'stack/switch_aarch64.S', 'stack/switch_x86_64.S',
   # Files are named by their folder; a bare <sched.h> is the C library's.

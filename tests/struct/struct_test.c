@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "../support/shapes.h"
+#include "core/type/type.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -297,13 +298,62 @@ any_box(void)
     return written(SKEIN_AS(box, &box), JSON);
 }
 
+/* Most of these need neither the general reader nor the general writer. */
+static const char *
+any_plain_box(void)
+{
+    static const char *const texts[] = {"", "a", "]},x:", "\x7f ~"};
+    struct box box = {.tags = {"", "bcd"}, .others = {COLOUR_RED, COLOUR_BLUE}, .sizes = {0, 9}};
+    strcpy(box.name, PICK(texts));
+    box.colour = prng_chance(&prng, 1, 2) ? COLOUR_RED : COLOUR_GREEN;
+    box.tag_count = (uint8_t)prng_below(&prng, 3);
+    box.other_count = (uint8_t)prng_below(&prng, 3);
+    box.size_count = (uint8_t)(1 + prng_below(&prng, 3));
+    box.sizes[2] = (uint16_t)any_number();
+    box.has_tree = prng_chance(&prng, 2, 3);
+    box.tree = (struct tree){.flag = prng_chance(&prng, 1, 2),
+                             .has_limit = prng_chance(&prng, 1, 2),
+                             .has_corner = prng_chance(&prng, 1, 2),
+                             .text = PICK(texts)};
+    box.tree.whole = (int64_t)any_number();
+    box.tree.limit = any_number();
+    box.tree.origin.x = (int8_t)any_number();
+    box.tree.corner.label = PICK(texts);
+    return written(SKEIN_AS(box, &box), STORED);
+}
+
+static void
+the_quick_ways_are_taken_and_agree(void **state)
+{
+    unsigned read_count = 0;
+    for (uint64_t seed = 1; seed <= 1000; seed++) {
+        prng_init(&prng, seed);
+        const char *text = any_plain_box();
+        struct box box;
+        char again[400];
+        LLVMFuzzerTestOneInput((const uint8_t *)text, strlen(text));
+        read_count += type_read_quickly(SKEIN_AS(box, &box), text, strlen(text), &arena);
+        assert_int_equal(
+            skein_struct_read(SKEIN_AS(box, &box), STORED, text, strlen(text), &arena, NULL), 0);
+        assert_int_equal(type_write_quickly(SKEIN_AS(box, &box), again, sizeof(again)),
+                         strlen(text));
+        for (size_t bytes = 0; bytes < strlen(text); bytes++) {
+            char *cut = memcpy(malloc(bytes + !bytes), text, bytes);
+            assert_false(type_read_quickly(SKEIN_AS(box, &box), cut, bytes, &arena));
+            free(cut);
+        }
+        skein_arena_deinit(&arena);
+    }
+    assert_true(read_count > 400);
+}
+
 static void
 damaged_text_does_no_harm(void **state)
 {
     static const char likely[] = "0123456789\"\\{}[],:-.entfA=";
-    for (uint64_t seed = 1; seed <= 4000; seed++) {
+    for (uint64_t seed = 1; seed <= 12000; seed++) {
         prng_init(&prng, seed);
-        const char *sound = any_box();
+        const char *sound = seed <= 4000 ? any_box() : any_plain_box();
         size_t bytes = strlen(sound), at = prng_below(&prng, bytes - 8);
         size_t cut = prng_chance(&prng, 1, 2) ? prng_below(&prng, 8) : 0;
         uint8_t *text = malloc(bytes - cut);
@@ -358,6 +408,7 @@ main(void)
         cmocka_unit_test(ordinary_input_is_accepted),
         cmocka_unit_test(each_encoding_has_its_form),
         cmocka_unit_test(random_values_come_back),
+        cmocka_unit_test(the_quick_ways_are_taken_and_agree),
         cmocka_unit_test(damaged_text_does_no_harm),
     };
     return cmocka_run_group_tests(tests, NULL, free_arena);

@@ -43,7 +43,18 @@ inline failure current_failure(const char *place, bool writes) noexcept
     return {-ENOTRECOVERABLE, 0, std::string(place) + " has thrown; see the log", ""};
 }
 
-template <class Reply> Reply read_reply(std::string_view text)
+// Not every replica builds the reply, so a failure to do so must not undo the command.
+inline std::string reply_with(writer *write, const void *value, bool writes)
+{
+    try {
+        return stored_text(write, value, zeros::omitted, nullptr);
+    } catch (const std::exception &error) {
+        const std::string text = std::string("the reply cannot be sent: ") + error.what();
+        return failure{writes ? -SKEIN_EUNKNOWN : -ENOTRECOVERABLE, 0, text, ""}.to_reply();
+    }
+}
+
+inline void throw_if_failed(std::string_view text)
 {
     if (text.substr(0, 1) == "!") {
         const failure thrown = from_json<failure>(text.substr(1));
@@ -51,6 +62,11 @@ template <class Reply> Reply read_reply(std::string_view text)
             throw http_error(thrown.status, thrown.text, thrown.field);
         throw call_error(thrown.code, thrown.text);
     }
+}
+
+template <class Reply> Reply read_reply(std::string_view text)
+{
+    throw_if_failed(text);
     if constexpr (!std::is_void_v<Reply>)
         return parse_json<Reply>(text, json_source::reply);
 }
@@ -64,6 +80,11 @@ using answer_of =
 template <class Machine, class First, class... Rest> constexpr bool routes(one_of<First, Rest...>)
 {
     return !std::is_null_pointer_v<decltype(Machine::routing_key(std::declval<const First &>()))>;
+}
+
+inline std::string path_of(const char *root, std::string_view name)
+{
+    return std::string(root).append(name);
 }
 
 template <class Machine> struct callbacks {
@@ -90,39 +111,51 @@ template <class Machine> struct callbacks {
         base.writes_ = writes;
     }
 
-    // Not every replica builds the reply, so a failure to do so must not undo the command.
-    template <class F> static std::string reply_with(F fn, bool is_wanted, bool writes)
+    template <class Request>
+    static std::string answer(Machine &instance, Request &request, [[maybe_unused]] bool is_wanted)
     {
-        if constexpr (std::is_void_v<decltype(fn())>) {
-            fn();
-            return "";
+        if constexpr (std::is_void_v<reply_of<Machine, Request>>) {
+            instance.apply(request);
+            return {};
         } else {
-            const auto &value = fn();
-            try {
-                return is_wanted ? to_stored(value) : "";
-            } catch (const std::exception &error) {
-                const std::string text = std::string("the reply cannot be sent: ") + error.what();
-                return failure{writes ? -SKEIN_EUNKNOWN : -ENOTRECOVERABLE, 0, text, ""}.to_reply();
-            }
+            const auto &value = instance.apply(request);
+            using Reply = reply_of<Machine, Request>;
+            return is_wanted ? reply_with(write_any<Reply>, std::addressof(value), true) : "";
         }
     }
 
-    // Returns fn(request), and tells a request that cannot be read from an error within fn.
-    template <class List, class F>
-    static std::string decode(const skein_command &command, bool writes, F fn)
+    template <class Request> static std::string answer(const Machine &instance, Request &request)
     {
+        if constexpr (std::is_void_v<answer_of<Machine, Request>>) {
+            instance.query(request);
+            return {};
+        } else {
+            const auto &value = instance.query(request);
+            return reply_with(write_any<answer_of<Machine, Request>>, std::addressof(value), false);
+        }
+    }
+
+    // Tells a request that cannot be read from an error within the machine's function.
+    template <bool Writes>
+    static std::string run(Machine &instance, const skein_command &command,
+                           [[maybe_unused]] bool is_wanted)
+    {
+        using List =
+            std::conditional_t<Writes, typename Machine::commands, typename Machine::queries>;
         const std::string_view text = view_of(skein_key_skip(command.data, command.count));
         bool is_read = false;
         try {
-            return visit_named<std::string>(List{}, text, json_source::stored,
-                                            [&](auto &request) {
-                                                is_read = true;
-                                                return fn(request);
-                                            });
+            return visit_named<std::string>(List{}, text, json_source::stored, [&](auto &request) {
+                is_read = true;
+                if constexpr (Writes)
+                    return answer(instance, request, is_wanted);
+                else
+                    return answer(std::as_const(instance), request);
+            });
         } catch (const json_error &error) {
             if (is_read)
                 throw;
-            fail_to_read(writes ? "a command" : "a query", error, writes);
+            fail_to_read(Writes ? "a command" : "a query", error, Writes);
         }
     }
 
@@ -137,9 +170,7 @@ template <class Machine> struct callbacks {
             attach(instance, state, *command, true);
             if (is_timer)
                 return instance.on_timer();
-            reply = decode<typename Machine::commands>(*command, true, [&](auto &request) {
-                return reply_with([&] { return instance.apply(request); }, out != nullptr, true);
-            });
+            reply = run<true>(instance, *command, out != nullptr);
         } catch (...) {
             // Nobody gets a timer's reply, so all its exceptions belong in the log.
             const failure thrown = current_failure(is_timer ? "on_timer" : "apply", true);
@@ -158,10 +189,7 @@ template <class Machine> struct callbacks {
         try {
             Machine instance;
             attach(instance, state, *command, false);
-            reply = decode<typename Machine::queries>(*command, false, [&](auto &request) {
-                return reply_with([&] { return std::as_const(instance).query(request); }, true,
-                                  false);
-            });
+            reply = run<false>(instance, *command, true);
         } catch (...) {
             reply = current_failure("query", false).to_reply();
         }
@@ -203,10 +231,10 @@ template <class Machine> struct callbacks {
     static std::string describe(one_of<Commands...>, one_of<Queries...>)
     {
         schema out;
-        (out.add<Commands>("command." + std::string(name_of<Commands>())), ...);
-        (out.add<reply_of<Machine, Commands>>("reply." + std::string(name_of<Commands>())), ...);
-        (out.add<Queries>("query." + std::string(name_of<Queries>())), ...);
-        (out.add<answer_of<Machine, Queries>>("answer." + std::string(name_of<Queries>())), ...);
+        (out.add<Commands>(path_of("command.", constant_name<Commands>)), ...);
+        (out.add<reply_of<Machine, Commands>>(path_of("reply.", constant_name<Commands>)), ...);
+        (out.add<Queries>(path_of("query.", constant_name<Queries>)), ...);
+        (out.add<answer_of<Machine, Queries>>(path_of("answer.", constant_name<Queries>)), ...);
         Machine instance;
         for (const table_base *at = instance.tables_; at; at = at->next_)
             at->describe_(out, std::string("table.") + at->name_);

@@ -5,6 +5,7 @@
 // C++ values as the keys of skein/struct.h. Include skein/node.hpp instead of this file.
 
 #include "skein/detail/stored.hpp"
+#include "skein/skein.hpp"
 #include "skein/struct.h"
 
 namespace skein {
@@ -41,15 +42,38 @@ template <class T> void read_part(skein_bytes &parts, T &out_value)
         throw json_error("the key", "has a part of another type");
 }
 
-inline std::string join_parts(const char *table, std::initializer_list<skein_key_part> parts)
+// A key or a prefix, which is on the stack unless it is long.
+class row_key : immovable {
+public:
+    row_key(const char *table, std::initializer_list<skein_key_part> parts)
+        : count_(skein_key_write(table, parts.begin(), parts.size(), first_, sizeof first_))
+    {
+        if (count_ <= sizeof first_)
+            return;
+        data_ = new char[count_];
+        skein_key_write(table, parts.begin(), parts.size(), data_, count_);
+    }
+    ~row_key()
+    {
+        if (data_ != first_)
+            delete[] data_;
+    }
+    const char *data() const { return data_; }
+    size_t size() const { return count_; }
+    operator std::string() const { return {data_, count_}; }
+
+private:
+    char first_[128], *data_ = first_;
+    size_t count_;
+};
+
+// The routing key of the rows that have `part` as their routing part.
+template <class T> std::string routing_key_of_part(const T &part)
 {
-    char first[256];
-    const size_t count = skein_key_write(table, parts.begin(), parts.size(), first, sizeof first);
-    if (count <= sizeof first)
-        return {first, count};
-    std::string bytes(count, '\0');
-    skein_key_write(table, parts.begin(), parts.size(), bytes.data(), count);
-    return bytes;
+    const row_key row("", {part_of(part, true)});
+    const void *key;
+    const size_t count = skein_key_of_row(row.data(), row.size(), &key);
+    return {static_cast<const char *>(key), count};
 }
 
 // The bytes of a Key, which is one part or a std::tuple of parts.
@@ -57,58 +81,65 @@ template <class Key, size_t RoutingPart> struct key_codec {
     using parts = std::conditional_t<is_tuple<Key>, Key, std::tuple<Key>>;
     static_assert(RoutingPart == 0 || RoutingPart < std::tuple_size_v<parts>,
                   "the key has no such part");
+    using indexes = std::make_index_sequence<std::tuple_size_v<parts>>;
 
-    template <class... Leading> static std::string prefix(const char *table, const Leading &...part)
+    template <class... Leading> static row_key prefix(const char *table, const Leading &...part)
     {
         static_assert(sizeof...(part) <= std::tuple_size_v<parts>, "the key has fewer parts");
         return join(table, std::index_sequence_for<Leading...>{}, part...);
     }
 
-    static std::string write(const char *table, const Key &key)
-    {
-        if constexpr (is_tuple<Key>)
-            return std::apply([&](const auto &...part) { return prefix(table, part...); }, key);
-        else
-            return prefix(table, key);
-    }
+    static row_key whole(const char *table, const Key &key) { return whole(table, key, indexes{}); }
+    static std::string write(const char *table, const Key &key) { return whole(table, key); }
 
     // Throws json_error.
-    static Key read(std::string_view whole)
+    static Key read(std::string_view bytes)
     {
         Key key{};
-        skein_bytes bytes = skein_key_parts(skein_bytes_static(whole.data(), whole.size()));
-        if constexpr (is_tuple<Key>)
-            std::apply([&](auto &...part) { (read_part(bytes, part), ...); }, key);
-        else
-            read_part(bytes, key);
-        if (bytes.count > 0)
+        skein_bytes rest = skein_key_parts(skein_bytes_static(bytes.data(), bytes.size()));
+        read(rest, key, indexes{});
+        if (rest.count > 0)
             throw json_error("the key", "has more parts");
         return key;
     }
 
-    static void describe(schema &out, const std::string &table)
-    {
-        std::string routing = "by part " + std::to_string(RoutingPart);
-        out.add_line(table + ".key",
-                     std::to_string(std::tuple_size_v<parts>) + " parts, " + routing);
-        [[maybe_unused]] size_t index = 0;
-        std::apply(
-            [&](const auto &...part) {
-                (out.add<std::decay_t<decltype(part)>>(table + ".key." + std::to_string(index++)),
-                 ...);
-            },
-            parts{});
-    }
+    static void describe(schema &out, const std::string &table) { describe(out, table, indexes{}); }
 
 private:
+    template <size_t... Index>
+    static row_key whole(const char *table, [[maybe_unused]] const Key &key,
+                         std::index_sequence<Index...>)
+    {
+        if constexpr (is_tuple<Key>)
+            return {table, {part_of(std::get<Index>(key), Index == RoutingPart)...}};
+        else
+            return {table, {part_of(key, true)}};
+    }
+
+    template <size_t... Index>
+    static void read([[maybe_unused]] skein_bytes &rest, [[maybe_unused]] Key &key,
+                     std::index_sequence<Index...>)
+    {
+        if constexpr (is_tuple<Key>)
+            (read_part(rest, std::get<Index>(key)), ...);
+        else
+            read_part(rest, key);
+    }
+
+    template <size_t... Index>
+    static void describe(schema &out, const std::string &table, std::index_sequence<Index...>)
+    {
+        out.add_key(table, sizeof...(Index), RoutingPart);
+        (out.add<std::tuple_element_t<Index, parts>>(schema::part_path(table, Index)), ...);
+    }
+
     template <size_t... Index, class... Leading>
-    static std::string join(const char *table, std::index_sequence<Index...>,
-                            const Leading &...part)
+    static row_key join(const char *table, std::index_sequence<Index...>, const Leading &...part)
     {
         static_assert(((std::is_integral_v<std::tuple_element_t<Index, parts>> ==
                         std::is_integral_v<Leading>)&&...),
                       "a part of the prefix has another type than that of the key");
-        return join_parts(table, {part_of(part, Index == RoutingPart)...});
+        return {table, {part_of(part, Index == RoutingPart)...}};
     }
 };
 

@@ -20,33 +20,47 @@ template <class T, class List> inline constexpr bool is_among = false;
 template <class T, class... Structs>
 inline constexpr bool is_among<T, one_of<Structs...>> = (std::is_same_v<T, Structs> || ...);
 
+// Returns the index among `names` of the only key in `text`, and sets `out_value`.
+// Throws json_error.
+inline size_t find_named(std::initializer_list<std::string_view> names, std::string_view text,
+                         skein_json_value &out_value)
+{
+    skein_json_value in = parse_value(text), at{};
+    if (in.text[0] == '{' && skein_json_next(in, &at)) {
+        std::string buffer;
+        const auto found = std::find(names.begin(), names.end(), unquote(at, buffer));
+        skein_json_next(in, &at);
+        out_value = at;
+        if (found != names.end() && !found->empty() && !skein_json_next(in, &at))
+            return static_cast<size_t>(found - names.begin());
+    }
+    std::string all;
+    for (std::string_view name : names)
+        all.append(" ").append(name);
+    throw json_error("", "must be an object whose only key is one of:" + all);
+}
+
+// As a constant, a name costs no code.
+template <class T> inline constexpr std::string_view constant_name = name_of<T>();
+
+template <class Result, class T, class F>
+Result visit_as(const char *text, skein_json_value in, json_source source, const char *name, F &fn)
+{
+    const json_path path{nullptr, name, 0};
+    T value = read_within<T>(text, in, source, &path);
+    return fn(value);
+}
+
 // Returns fn(value) for the struct that `text` names. Throws json_error.
 template <class Result, class... Structs, class F>
 Result visit_named(one_of<Structs...>, std::string_view text, json_source source, F fn)
 {
-    skein_json_value in = parse_value(text), at{}, more{};
-    std::string name;
-    if (in.text[0] == '{' && skein_json_next(in, &at)) {
-        name = unquote(at);
-        skein_json_next(in, &at);
-        more = at;
-    }
-    std::optional<Result> result;
-    [[maybe_unused]] auto attempt = [&](auto *type) {
-        using T = std::remove_pointer_t<decltype(type)>;
-        if (result || name != name_of<T>())
-            return;
-        const json_path path{nullptr, name.c_str(), 0};
-        T value = read_within<T>(text.data(), at, source, &path);
-        result = fn(value);
-    };
-    if (!name.empty() && !skein_json_next(in, &more))
-        (attempt(static_cast<Structs *>(nullptr)), ...);
-    if (result)
-        return std::move(*result);
-    std::string names;
-    ((names += " " + std::string(name_of<Structs>())), ...);
-    throw json_error("", "must be an object whose only key is one of:" + names);
+    using visitor = Result(const char *, skein_json_value, json_source, const char *, F &);
+    visitor *const visitors[] = {visit_as<Result, Structs, F>..., nullptr};
+    const std::initializer_list<std::string_view> names = {constant_name<Structs>...};
+    skein_json_value in{};
+    const size_t index = find_named(names, text, in);
+    return visitors[index](text.data(), in, source, std::string(names.begin()[index]).c_str(), fn);
 }
 
 } // namespace detail

@@ -24,11 +24,18 @@ template <class T>
 inline constexpr bool is_sorted_map<T, std::void_t<typename T::key_compare>> =
     std::is_same_v<typename T::key_type, std::string>;
 
+template <class T> bool is_zero(const T &value);
+
+template <class... T> bool are_zero([[maybe_unused]] const members<T...> &all)
+{
+    [[maybe_unused]] size_t i = 0;
+    return (is_zero(*static_cast<T *>(all.at[i++])) && ...);
+}
+
 template <class T> bool is_zero(const T &value)
 {
     if constexpr (has_fields<T>)
-        return std::apply([](const auto &...field) { return (is_zero(field) && ...); },
-                          value.skein_fields());
+        return are_zero(value.skein_fields());
     else if constexpr (is_optional<T>)
         return !value;
     else if constexpr (std::is_floating_point_v<T>)
@@ -76,11 +83,12 @@ enum class zeros { omitted, kept };
 
 template <class T> void write_stored(skein_json *out, const char *key, const T &value, zeros mode);
 
-struct stored_field {
-    const char *name;
-    const void *value;
-    void (*write)(skein_json *out, const char *key, const void *value, zeros mode);
-};
+using writer = void(skein_json *out, const char *key, const void *value, zeros mode);
+
+template <class T> void write_any(skein_json *out, const char *key, const void *value, zeros mode)
+{
+    write_stored(out, key, *static_cast<const T *>(value), mode);
+}
 
 template <class T> void write_field(skein_json *out, const char *key, const void *field, zeros mode)
 {
@@ -89,29 +97,26 @@ template <class T> void write_field(skein_json *out, const char *key, const void
         write_stored(out, key, value, mode);
 }
 
-// The indexes of the first `count` names, in the order of those names.
-inline std::vector<size_t> order_of(const std::vector<std::string> &names, size_t count)
+template <class Members> struct writers_of;
+template <class... T> struct writers_of<members<T...>> {
+    static constexpr writer *all[] = {write_field<std::decay_t<T>>..., nullptr};
+};
+
+inline void write_fields(skein_json *out, const char *key, const field_list &list,
+                         writer *const *writers, void *const *at, zeros mode)
 {
-    std::vector<size_t> order(count);
-    std::iota(order.begin(), order.end(), 0);
-    std::sort(order.begin(), order.end(), [&](size_t a, size_t b) { return names[a] < names[b]; });
-    return order;
+    skein_json_object(out, key);
+    for (size_t i : list.order)
+        writers[i](out, list.names[i].c_str(), at[i], mode);
+    skein_json_end(out);
 }
 
 template <class T>
 void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unused]] zeros mode)
 {
     if constexpr (has_fields<T>) {
-        std::array<stored_field, std::tuple_size_v<decltype(value.skein_fields())>> fields{};
-        size_t count = 0;
-        for_each_field(value, [&](const char *name, const auto &field) {
-            fields[count++] = {name, &field, write_field<std::decay_t<decltype(field)>>};
-        });
-        static const std::vector<size_t> order = order_of(field_names<T>(), count);
-        skein_json_object(out, key);
-        for (size_t i : order)
-            fields[i].write(out, fields[i].name, fields[i].value, mode);
-        skein_json_end(out);
+        const auto all = value.skein_fields();
+        write_fields(out, key, fields_of<T>(), writers_of<members_of<const T>>::all, all.at, mode);
     } else if constexpr (is_optional<T>) {
         if (value)
             write_stored(out, key, *value, mode);
@@ -155,17 +160,22 @@ void write_stored(skein_json *out, const char *key, const T &value, [[maybe_unus
     }
 }
 
-// With a `name`, the value is wrapped as in {"NAME": VALUE}.
-template <class T>
-std::string to_stored(const T &value, zeros mode = zeros::omitted, const char *name = nullptr)
+inline std::string stored_text(writer *write, const void *value, zeros mode, const char *name)
 {
     json_text text;
     if (name)
         skein_json_object(&text.out, nullptr);
-    write_stored(&text.out, name, value, mode);
+    write(&text.out, name, value, mode);
     if (name)
         skein_json_end(&text.out);
     return text.finish();
+}
+
+// With a `name`, the value is wrapped as in {"NAME": VALUE}.
+template <class T>
+std::string to_stored(const T &value, zeros mode = zeros::omitted, const char *name = nullptr)
+{
+    return stored_text(write_any<T>, __builtin_addressof(value), mode, name);
 }
 
 // ---- members that would be lost ----
@@ -197,9 +207,9 @@ inline constexpr bool has_base<T, std::void_t<decltype(T{any_base<T>{}})>> = tru
 #pragma GCC diagnostic pop
 
 // A plain array takes an initializer for each of its items.
-template <class Tie> inline constexpr size_t initializer_count = 0;
+template <class Members> inline constexpr size_t initializer_count = 0;
 template <class... T>
-inline constexpr size_t initializer_count<std::tuple<T &...>> =
+inline constexpr size_t initializer_count<members<T...>> =
     (0 + ... + (sizeof(T) / sizeof(std::remove_all_extents_t<T>)));
 
 template <class T, class = void> inline constexpr size_t unstored_count = 0;
@@ -210,8 +220,7 @@ inline constexpr size_t unstored_count<T, std::void_t<decltype(&T::skein_unstore
 // The members of a class with constructors, private members or a base cannot be counted.
 template <class T> constexpr bool omits_member()
 {
-    constexpr size_t count =
-        std::tuple_size_v<decltype(std::declval<T &>().skein_fields())> + unstored_count<T>;
+    constexpr size_t count = members_of<T>::count + unstored_count<T>;
     if constexpr (std::is_aggregate_v<T>)
         return takes_members<T, std::make_index_sequence<count + 1>> && !has_base<T>;
     else
@@ -251,6 +260,17 @@ public:
             ("\n" + text_).find("\n" + path + " ") != text_.npos)
             throw std::invalid_argument("the name " + path + " is used twice, or has a space");
         text_ += path + " " + type + "\n";
+    }
+
+    void add_key(const std::string &table, size_t part_count, size_t routing_part)
+    {
+        add_line(table + ".key",
+                 std::to_string(part_count) + " parts, by part " + std::to_string(routing_part));
+    }
+
+    static std::string part_path(const std::string &table, size_t index)
+    {
+        return table + ".key." + std::to_string(index);
     }
 
     // `before` and `after` surround the type's name.
@@ -322,16 +342,36 @@ private:
     {
         static_assert(!omits_member<T>(), "a member of this struct would not be stored; add it to "
                                           "SKEIN_FIELDS or to SKEIN_UNSTORED_FIELDS");
+        const T initial{};
+        add_members(path, before, after, fields_of<T>(), initial.skein_fields());
+    }
+
+    using adder = void(schema &out, const std::string &path, const void *initial);
+
+    template <class T> static void add_field(schema &out, const std::string &path, const void *at)
+    {
+        out.add<T>(path, "", is_zero(*static_cast<const T *>(at)) ? "" : " =");
+    }
+
+    template <class... T>
+    void add_members(const std::string &path, const std::string &before, const char *after,
+                     const field_list &list, const members<T...> &initial)
+    {
+        adder *const adders[] = {add_field<std::decay_t<T>>..., nullptr};
+        add_fields(path, before, after, list, adders, initial.at);
+    }
+
+    void add_fields(const std::string &path, const std::string &before, const char *after,
+                    const field_list &list, adder *const *adders, void *const *initial)
+    {
         for (const open_struct *at = open_; at; at = at->outer)
-            if (at->names == &field_names<T>())
+            if (at->names == &list)
                 return add_line(path, before + "like " + at->path + after);
         add_line(path, before + "struct" + after);
-        const open_struct own{&field_names<T>(), path, open_};
-        const T initial{};
+        const open_struct own{&list, path, open_};
         open_ = &own;
-        for_each_field(initial, [&](const char *name, const auto &field) {
-            add<std::decay_t<decltype(field)>>(path + "." + name, "", is_zero(field) ? "" : " =");
-        });
+        for (size_t i = 0; i < list.names.size(); i++)
+            adders[i](*this, path + "." + list.names[i], initial[i]);
         open_ = own.outer;
     }
 

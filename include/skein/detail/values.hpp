@@ -15,6 +15,7 @@
 #include <ctime>
 #include <limits>
 #include <optional>
+#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <tuple>
@@ -36,15 +37,15 @@
 #define SKEIN_FIELDS(...) SKEIN_NAMED_FIELDS(#__VA_ARGS__, __VA_ARGS__)
 
 // The same with other names, as in SKEIN_NAMED_FIELDS("id, default", id, is_default).
-#define SKEIN_NAMED_FIELDS(names, ...)                                           \
-    [[maybe_unused]] auto skein_fields() { return std::tie(__VA_ARGS__); }       \
-    [[maybe_unused]] auto skein_fields() const { return std::tie(__VA_ARGS__); } \
+#define SKEIN_NAMED_FIELDS(names, ...)                                                         \
+    [[maybe_unused]] auto skein_fields() { return ::skein::detail::refer(__VA_ARGS__); }       \
+    [[maybe_unused]] auto skein_fields() const { return ::skein::detail::refer(__VA_ARGS__); } \
     [[maybe_unused]] static const char *skein_field_names() { return names; }
 
 // Lists the members that a replicated service deliberately does not store. It refuses to compile
 // with a struct that has a member in neither list.
 #define SKEIN_UNSTORED_FIELDS(...) \
-    [[maybe_unused]] auto skein_unstored_fields() { return std::tie(__VA_ARGS__); }
+    [[maybe_unused]] auto skein_unstored_fields() { return ::skein::detail::refer(__VA_ARGS__); }
 
 // Lists the values of an enum, after its declaration and in its namespace. They are written by
 // their names, and the value 0 must be among them if the enum is stored.
@@ -132,19 +133,61 @@ inline std::vector<std::string> split_names(std::string_view list)
     return names;
 }
 
-template <class T> const std::vector<std::string> &field_names()
+// The addresses of a struct's members. A std::tuple would cost the compiler dozens of functions for
+// each struct. For the same reason, the work on fields is mostly done by ordinary functions, which
+// get one function for each member's type.
+template <class... T> struct members {
+    static constexpr size_t count = sizeof...(T);
+    void *at[count + 1];
+};
+
+template <class... T> members<T...> refer(T &...member)
 {
-    static const std::vector<std::string> names = split_names(T::skein_field_names());
-    return names;
+    return {{const_cast<void *>(static_cast<const void *>(__builtin_addressof(member)))...}};
+}
+
+template <class T> using members_of = decltype(std::declval<T &>().skein_fields());
+
+// The names of the `count` members of a struct.
+struct field_list {
+    std::vector<std::string> names;
+    std::vector<size_t> order; // their indexes, sorted by name
+    bool is_plain = true;      // they differ, and none has a character that JSON escapes
+
+    field_list(const char *text, size_t count) : names(split_names(text))
+    {
+        if (names.size() < count)
+            throw std::out_of_range(std::string("a field has no name among: ") + text);
+        names.resize(count);
+        for (size_t i = 0; i < count; i++) {
+            is_plain &= names[i].find_first_of("\\\"") == std::string::npos;
+            order.push_back(i);
+            for (size_t k = i; k > 0 && names[order[k - 1]] >= names[i]; k--) {
+                is_plain &= names[order[k - 1]] != names[i];
+                std::swap(order[k - 1], order[k]);
+            }
+        }
+    }
+};
+
+template <class T> const field_list &fields_of()
+{
+    static const field_list list(T::skein_field_names(), members_of<T>::count);
+    return list;
+}
+
+template <class F, class... T>
+void visit_members([[maybe_unused]] const members<T...> &all,
+                   [[maybe_unused]] const field_list &list, [[maybe_unused]] F &fn)
+{
+    [[maybe_unused]] size_t i = 0;
+    ((fn(list.names[i].c_str(), *static_cast<T *>(all.at[i])), i++), ...);
 }
 
 // Calls fn(name, member) for each field of a struct.
 template <class T, class F> void for_each_field(T &object, F &&fn)
 {
-    const std::vector<std::string> &names = field_names<std::remove_const_t<T>>();
-    size_t index = 0;
-    std::apply([&](auto &...member) { (fn(names.at(index++).c_str(), member), ...); },
-               object.skein_fields());
+    visit_members(object.skein_fields(), fields_of<std::remove_const_t<T>>(), fn);
 }
 
 // ---- the names of structs and enumerators ----

@@ -15,6 +15,7 @@
 
 #include <endian.h>
 
+#include "base/copy.h"
 #include "base/mem.h"
 
 #define LOWER_CASE 0x20
@@ -34,7 +35,7 @@ part_bytes(const struct skein_key_part *part)
     return count;
 }
 
-static void
+static inline void
 store_part(uint8_t *out, size_t count, const struct skein_key_part *part)
 {
     const uint8_t letter = part->text ? 's' : part->is_negative ? 'n' : 'p';
@@ -44,7 +45,8 @@ store_part(uint8_t *out, size_t count, const struct skein_key_part *part)
         return;
     }
     if (count == 1 + part->bytes + sizeof(text_end)) {
-        out = mempcpy(out, part->text, part->bytes);
+        mem_copy(out, part->text, part->bytes);
+        out += part->bytes;
     } else {
         for (size_t i = 0; i < part->bytes; i++)
             if ((*out++ = (uint8_t)part->text[i]) == 0)
@@ -56,7 +58,7 @@ store_part(uint8_t *out, size_t count, const struct skein_key_part *part)
 void
 key_put_part(struct wire_writer *out, const struct skein_key_part *part)
 {
-    size_t count = part_bytes(part);
+    size_t count = 1 + (part->text ? part->bytes + sizeof(text_end) : NUMBER_BYTES);
     store_part(wire_put_space(out, count), count, part);
 }
 
@@ -85,6 +87,15 @@ skein_key_parts(struct skein_bytes row_key)
     return (struct skein_bytes){NULL, end + 1, row_key.count - (size_t)(end + 1 - row_key.data)};
 }
 
+/* A 0 within a text is followed by 255, so it never ends the search early. */
+static const uint8_t *
+find_text_end(const uint8_t *at, const uint8_t *end)
+{
+    while ((at = memchr(at, 0, (size_t)(end - at))) && at + 1 < end && at[1] != text_end[1])
+        at++;
+    return at && at + 1 < end ? at : NULL;
+}
+
 bool
 skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char *out_text)
 {
@@ -93,7 +104,7 @@ skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char 
     const uint8_t letter = parts->data[0] | LOWER_CASE, *begin = parts->data + 1, *end;
     *out_part = (struct skein_key_part){.routes = letter != parts->data[0]};
     if (letter == 's') {
-        if (!(end = memmem(begin, parts->count - 1, text_end, sizeof(text_end))))
+        if (!(end = find_text_end(begin, parts->data + parts->count)))
             return false;
         out_part->text = out_text ? out_text : (const char *)begin;
         out_part->bytes = out_text ? 0 : (size_t)(end - begin);

@@ -64,27 +64,18 @@ refuse_missing(const struct reader *reader, struct skein_json_value object, cons
 
 /* ---- absent fields ---- */
 
-/* Gives a zeroed field the empty texts that it needs, so that no caller meets NULL. */
-static void
-leave_empty(const struct skein_field *field, char *base)
+void
+type_leave_struct_empty(const struct skein_type *type, char *base)
 {
-    if (field->count_bytes > 0)
-        return;
-    if (field->kind == SKEIN_KIND_TEXT)
-        *(const char **)(base + field->offset) = "";
-    if (field->kind != SKEIN_KIND_STRUCT)
-        return;
-    const struct skein_type *type = field->type();
     for (size_t i = 0; i < type->count; i++)
-        leave_empty(&type->fields[i], base + field->offset);
+        type_leave_empty(&type->fields[i], base);
 }
 
 void
 type_clear(const struct skein_type *type, void *out_value)
 {
     memset(out_value, 0, type->bytes);
-    for (size_t i = 0; i < type->count; i++)
-        leave_empty(&type->fields[i], out_value);
+    type_leave_struct_empty(type, out_value);
 }
 
 static void
@@ -245,7 +236,7 @@ read_field(const struct reader *reader, const struct skein_field *field, char *b
            struct skein_json_value value)
 {
     if (value.text[0] == 'n' && may_be_absent(field)) {
-        leave_empty(field, base);
+        type_leave_empty(field, base);
         return 0;
     }
     if (field->flag_end > 0)
@@ -274,7 +265,8 @@ find_field(const struct reader *reader, const struct skein_type *type, struct sk
     }
     for (size_t left = type->count; left > 0; left--) {
         size_t rank = *next < type->count ? *next : 0;
-        int index = reader->encoding == SKEIN_ENCODING_JSON ? (int)rank : type->cache[rank];
+        int index =
+            reader->encoding == SKEIN_ENCODING_JSON ? (int)rank : type_keys(type)[rank].index;
         const char *own = field_name(&type->fields[index]);
         *next = rank + 1;
         if (own[0] == name[0] && strlen(own) == bytes && memcmp(own, name, bytes) == 0)
@@ -314,7 +306,7 @@ read_struct(const struct reader *reader, const struct skein_type *type, char *ba
             continue;
         if (reader->encoding == SKEIN_ENCODING_JSON && !may_be_absent(&type->fields[i]))
             return refuse_missing(reader, value, field_name(&type->fields[i]));
-        leave_empty(&type->fields[i], base);
+        type_leave_empty(&type->fields[i], base);
     }
     return 0;
 }
@@ -343,6 +335,8 @@ skein_struct_read(const struct skein_type *type, void *out_value, enum skein_enc
                   struct skein_json_error *out_error)
 {
     TYPE_REQUIRE_STRUCT(type, out_value);
+    if (encoding != SKEIN_ENCODING_JSON && type_read_quickly(type, out_value, text, bytes, arena))
+        return 0;
     struct skein_json_error ignored, *error = out_error ? out_error : &ignored;
     struct skein_json_value value;
     int rc = skein_json_parse_why(text, bytes, &value, error);

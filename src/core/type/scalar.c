@@ -62,7 +62,8 @@ divide_down(__int128_t value, int64_t divisor)
 static bool
 is_word(const char *text, size_t bytes, const char *word)
 {
-    return strlen(word) == bytes && memcmp(text, word, bytes) == 0;
+    return (bytes == 0 || word[0] == text[0]) && strlen(word) == bytes &&
+           memcmp(text, word, bytes) == 0;
 }
 
 /* As in C++, the limits of a time stand for the infinities. An unsigned 0 is simply 1970. */

@@ -3,12 +3,15 @@
 #include "core/type/type.h"
 
 #include <pthread.h>
+#include <stdio.h>
 
 #include "base/mem.h"
 #include "base/usage.h"
 
 #define SHORT_BYTES 64
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
+
+_Static_assert(sizeof(struct type_key) == 32, "SKEIN_STRUCT gives each field that much");
 
 /* ---- fields ---- */
 
@@ -34,53 +37,6 @@ field_capacity(const struct skein_field *field)
     uint64_t count_max = UINT64_MAX >> (64 - 8 * field->count_bytes);
     uint64_t room = field->is_pointer ? SIZE_MAX : field->bytes / field->item_bytes;
     return (size_t)(room < count_max ? room : count_max);
-}
-
-/* The member may be a long or a long long, or an enum. */
-#define ANY(type) __attribute__((may_alias)) type
-typedef ANY(uint16_t) any16;
-typedef ANY(uint32_t) any32;
-typedef ANY(uint64_t) any64;
-
-uint64_t
-field_load(const void *item, size_t bytes, bool is_signed)
-{
-    uint64_t value;
-    if (bytes == 8)
-        return *(const any64 *)item;
-    if (bytes == 4)
-        value = *(const any32 *)item;
-    else if (bytes == 2)
-        value = *(const any16 *)item;
-    else
-        value = *(const uint8_t *)item;
-    uint64_t sign = (uint64_t)is_signed << (8 * bytes - 1);
-    return (value ^ sign) - sign;
-}
-
-void
-field_store(void *item, size_t bytes, uint64_t value)
-{
-    if (bytes == 8)
-        *(any64 *)item = value;
-    else if (bytes == 4)
-        *(any32 *)item = (uint32_t)value;
-    else if (bytes == 2)
-        *(any16 *)item = (uint16_t)value;
-    else
-        *(uint8_t *)item = (uint8_t)value;
-}
-
-const char *
-field_text(const struct skein_field *field, const void *item, size_t *out_bytes)
-{
-    if (field->kind == SKEIN_KIND_CHARS) {
-        *out_bytes = strnlen(item, field->item_bytes);
-        return *out_bytes < field->item_bytes ? item : NULL;
-    }
-    const char *text = *(const char *const *)item;
-    *out_bytes = text ? strlen(text) : 0;
-    return text ? text : "";
 }
 
 /* ---- checks ---- */
@@ -190,7 +146,11 @@ sort_fields(const struct skein_type *type)
                 usage_fail("SKEIN_STRUCT", "%s has the field %s twice", type->name, name);
             rank += order < 0;
         }
-        type->cache[rank] = (uint8_t)i;
+        struct type_key *key = &type_keys(type)[rank];
+        size_t bytes = (size_t)snprintf(key->text, sizeof(key->text), "\"%s\":", name);
+        bool is_usable = bytes < sizeof(key->text) && type->fields[i].kind != SKEIN_KIND_NONE;
+        key->bytes = is_usable ? (uint8_t)bytes : 0;
+        key->index = (uint8_t)i;
     }
 }
 
@@ -213,9 +173,9 @@ type_check_now(const struct skein_type *type)
     /* Shards share a description, and may all meet it at once. */
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
     pthread_mutex_lock(&lock);
-    if (!__atomic_load_n(&type->cache[type->count], __ATOMIC_RELAXED)) {
+    if (!__atomic_load_n(type->cache, __ATOMIC_RELAXED)) {
         sort_fields(type);
-        __atomic_store_n(&type->cache[type->count], flags, __ATOMIC_RELEASE);
+        __atomic_store_n(type->cache, flags, __ATOMIC_RELEASE);
     }
     pthread_mutex_unlock(&lock);
 }

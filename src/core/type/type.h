@@ -37,16 +37,30 @@ void type_check_now(const struct skein_type *type);
 static inline unsigned
 type_check(const struct skein_type *type)
 {
-    if (!__atomic_load_n(&type->cache[type->count], __ATOMIC_ACQUIRE))
+    if (!__atomic_load_n(type->cache, __ATOMIC_ACQUIRE))
         type_check_now(type);
-    return __atomic_load_n(&type->cache[type->count], __ATOMIC_RELAXED);
+    return __atomic_load_n(type->cache, __ATOMIC_RELAXED);
+}
+
+/* The cache of a type has the flags above, and then one of these for each field. */
+struct type_key {
+    uint8_t index; /* of the field */
+    uint8_t bytes; /* of the text; 0 if it is too long, or the field is not stored */
+    char text[30]; /* the name in quotes, and a colon */
+};
+
+/* type_keys - those of the checked @type, sorted by name. */
+static inline struct type_key *
+type_keys(const struct skein_type *type)
+{
+    return (struct type_key *)(type->cache + 1);
 }
 
 /* type_sorted_field - the field of the checked @type whose name has the rank @index. */
 static inline const struct skein_field *
 type_sorted_field(const struct skein_type *type, size_t index)
 {
-    return &type->fields[type->cache[index]];
+    return &type->fields[type_keys(type)[index].index];
 }
 
 static inline const char *
@@ -61,12 +75,53 @@ bool field_is_optional(const struct skein_field *field);
 /* field_capacity - how many items the array @field can have. */
 size_t field_capacity(const struct skein_field *field);
 
+/* The member may be a long or a long long, or an enum. */
+typedef __attribute__((may_alias)) uint16_t any16;
+typedef __attribute__((may_alias)) uint32_t any32;
+typedef __attribute__((may_alias)) uint64_t any64;
+
 /* field_load, field_store - access an integer of @bytes bytes. A signed one is extended. */
-uint64_t field_load(const void *item, size_t bytes, bool is_signed);
-void field_store(void *item, size_t bytes, uint64_t value);
+static inline uint64_t
+field_load(const void *item, size_t bytes, bool is_signed)
+{
+    uint64_t value;
+    if (bytes == 8)
+        return *(const any64 *)item;
+    if (bytes == 4)
+        value = *(const any32 *)item;
+    else if (bytes == 2)
+        value = *(const any16 *)item;
+    else
+        value = *(const uint8_t *)item;
+    uint64_t sign = (uint64_t)is_signed << (8 * bytes - 1);
+    return (value ^ sign) - sign;
+}
+
+static inline void
+field_store(void *item, size_t bytes, uint64_t value)
+{
+    if (bytes == 8)
+        *(any64 *)item = value;
+    else if (bytes == 4)
+        *(any32 *)item = (uint32_t)value;
+    else if (bytes == 2)
+        *(any16 *)item = (uint16_t)value;
+    else
+        *(uint8_t *)item = (uint8_t)value;
+}
 
 /* field_text - the text at @item. **Returns** NULL if a char array lacks its NUL. */
-const char *field_text(const struct skein_field *field, const void *item, size_t *out_bytes);
+static inline const char *
+field_text(const struct skein_field *field, const void *item, size_t *out_bytes)
+{
+    if (field->kind == SKEIN_KIND_CHARS) {
+        *out_bytes = strnlen(item, field->item_bytes);
+        return *out_bytes < field->item_bytes ? item : NULL;
+    }
+    const char *text = *(const char *const *)item;
+    *out_bytes = text ? strlen(text) : 0;
+    return text ? text : "";
+}
 
 /* ---- scalar.c ---- */
 
@@ -106,10 +161,44 @@ int type_read_params(const struct skein_type *type, void *out_value,
                      struct skein_arena *arena,
                      struct skein_json_error *out_error) SKEIN_MUST_CHECK;
 
+void type_leave_struct_empty(const struct skein_type *type, char *base);
+
+/* type_leave_empty - give a zeroed field the empty texts that it needs, so that no caller meets
+ * NULL. */
+static inline void
+type_leave_empty(const struct skein_field *field, char *base)
+{
+    if (field->kind == SKEIN_KIND_TEXT && field->count_bytes == 0)
+        *(const char **)(base + field->offset) = "";
+    else if (field->kind == SKEIN_KIND_STRUCT && field->count_bytes == 0)
+        type_leave_struct_empty(field->type(), base + field->offset);
+}
+
 /* type_clear - set @out_value to zero, with "" in each pointer to text. */
 void type_clear(const struct skein_type *type, void *out_value);
 
 /* ---- write.c ---- */
+
+bool type_is_zero(const struct skein_type *type, const char *base);
+
+/* field_is_zero - whether the stored form leaves @field out. */
+static inline bool
+field_is_zero(const struct skein_field *field, const char *base)
+{
+    const char *item = base + field->offset;
+    if (field->flag_end > 0)
+        return !base[field->flag_end - 1];
+    if (field->count_bytes > 0)
+        return field_load(base + field->count_offset, field->count_bytes, false) == 0;
+    if (field->kind == SKEIN_KIND_TEXT)
+        item = *(const char *const *)item;
+    if (field->kind == SKEIN_KIND_TEXT || field->kind == SKEIN_KIND_CHARS)
+        return !item || !item[0];
+    if (field->kind == SKEIN_KIND_STRUCT)
+        return type_is_zero(field->type(), item);
+    /* Comparing the bits keeps a negative zero. */
+    return field->kind == SKEIN_KIND_NONE || field_load(item, field->item_bytes, false) == 0;
+}
 
 /* type_write - skein_json_struct in any @encoding. **Returns** the field that has made @json fail,
  * or NULL. */
@@ -121,8 +210,23 @@ const struct skein_field *type_write(struct skein_json *json, const char *key,
 int type_finish(struct skein_json *json, const struct skein_field *wrong,
                 struct skein_bytes *out_text, char out_why[SKEIN_WHY_BYTES_MAX]) SKEIN_MUST_CHECK;
 
+/* ---- quick.c ---- */
+
+#define TYPE_QUICK_DEPTH_MAX 8 /* of structs within structs */
+
+/* type_read_quickly - skein_struct_read for the usual stored texts and records. **Returns** false,
+ * and leaves @out_value undefined, if @text needs the general reader. */
+bool type_read_quickly(const struct skein_type *type, void *out_value, const char *text,
+                       size_t bytes, struct skein_arena *arena) SKEIN_MUST_CHECK;
+
+/* type_write_quickly - write the stored form of a usual value, without a NUL.
+ * **Returns** its length, or 0 if it needs the general writer. */
+size_t type_write_quickly(const struct skein_type *type, const void *value, char *out,
+                          size_t capacity) SKEIN_MUST_CHECK;
+
 /* ---- key.c ---- */
 
+/* key_put_part - append @part, whose text has no 0. */
 void key_put_part(struct wire_writer *out, const struct skein_key_part *part);
 
 /* ---- arena.c ---- */

@@ -37,26 +37,13 @@ is_exact(const struct writer *writer)
     return writer->encoding != SKEIN_ENCODING_JSON;
 }
 
-static bool
-is_zero(const struct skein_field *field, const char *base)
+bool
+type_is_zero(const struct skein_type *type, const char *base)
 {
-    const char *item = base + field->offset;
-    if (field->flag_end > 0)
-        return !base[field->flag_end - 1];
-    if (field->count_bytes > 0)
-        return field_load(base + field->count_offset, field->count_bytes, false) == 0;
-    if (field->kind == SKEIN_KIND_TEXT)
-        item = *(const char *const *)item;
-    if (field->kind == SKEIN_KIND_TEXT || field->kind == SKEIN_KIND_CHARS)
-        return !item || !item[0];
-    /* Comparing the bits keeps a negative zero. */
-    if (field->kind != SKEIN_KIND_STRUCT)
-        return field->kind == SKEIN_KIND_NONE || field_load(item, field->item_bytes, false) == 0;
-    const struct skein_type *type = field->type();
     if (type_check(type) & TYPE_OMITS_MEMBER)
         return false; /* so that it is refused */
     for (size_t i = 0; i < type->count; i++)
-        if (!is_zero(&type->fields[i], item))
+        if (!field_is_zero(&type->fields[i], base))
             return false;
     return true;
 }
@@ -141,7 +128,7 @@ is_left_out(const struct writer *writer, const struct skein_field *field, const 
 {
     if (writer->encoding == SKEIN_ENCODING_STORED ||
         (writer->encoding == SKEIN_ENCODING_RECORD && field_is_optional(field)))
-        return is_zero(field, base);
+        return field_is_zero(field, base);
     return field->kind == SKEIN_KIND_NONE;
 }
 

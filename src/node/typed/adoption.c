@@ -28,20 +28,8 @@ is_typed_row(const void *config, struct bytes key)
 static bool
 is_typed_request(const void *config, struct bytes request)
 {
-    const struct skein_typed_machine *machine = config;
-    const struct skein_bytes text = skein_key_skip(request.data, request.count);
-    if (typed_is_timer(request.data, request.count))
-        return true;
-    if (text.count < 2 || memcmp(text.data, "{\"", 2) != 0)
-        return false;
-    for (const struct skein_typed_handler *at = machine->requests; at->type; at++) {
-        const char *name = handler_name(at);
-        size_t count = strlen(name);
-        if (text.count >= count + 4 && memcmp(text.data + 2, name, count) == 0 &&
-            memcmp(text.data + 2 + count, "\":", 2) == 0)
-            return true;
-    }
-    return false;
+    return typed_is_timer(request.data, request.count) ||
+           typed_find_handler(config, request, &(struct skein_bytes){0});
 }
 
 /* ---- the callbacks ---- */

@@ -90,20 +90,12 @@ call_end(struct call *call, int rc)
 static void
 put_frame(struct wire_writer *frame, const struct skein_typed_request *request)
 {
-    if (request->routing) {
-        struct skein_key_part part = *request->routing;
-        struct wire_writer row = {0};
+    if (request->key.count > 0) {
         char digits[DECIMAL_BYTES_MAX];
-        const void *key;
-        part.routes = true;
-        wire_put_u8(&row, 0);
-        key_put_part(&row, &part);
-        size_t key_bytes = skein_key_of_row(row.data, row.count, &key);
-        wire_put_raw(frame, digits, decimal_put(digits, key_bytes));
+        wire_put_raw(frame, digits, decimal_put(digits, request->key.count));
         wire_put_u8(frame, ':');
-        wire_put_raw(frame, key, key_bytes);
+        wire_put_raw(frame, request->key.data, request->key.count);
         wire_put_u8(frame, ' ');
-        wire_writer_deinit(&row);
     }
     wire_put_raw(frame, request->text.data, request->text.count);
 }
@@ -170,39 +162,52 @@ skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request
     return rc;
 }
 
+/* Writes {"NAME": VALUE} to @first if it fits there, and otherwise to the call's scratch. */
+static __attribute__((noinline)) int
+write_request(struct call *call, const struct skein_type *type, const void *value, char *first,
+              size_t capacity, struct skein_bytes *out_text)
+{
+    const char *name = handler_name(call->handler);
+    char *at = stpcpy(stpcpy(stpcpy(first, "{\""), name), "\":"), why[SKEIN_WHY_BYTES_MAX];
+    size_t bytes = type_write_quickly(type, value, at, capacity - (size_t)(at - first) - 1);
+    if (bytes > 0) {
+        at[bytes] = '}';
+        *out_text = skein_bytes_static(first, (size_t)(at - first) + bytes + 1);
+        return 0;
+    }
+    struct skein_json json;
+    type_begin_json(&call->scratch, &json);
+    json.data = first;
+    json.capacity = capacity;
+    skein_json_object(&json, NULL);
+    const struct skein_field *wrong = type_write(&json, name, type, value, SKEIN_ENCODING_STORED);
+    skein_json_end(&json);
+    int rc = type_finish(&json, wrong, out_text, why);
+    return rc < 0 ? failure_record(rc, 0, "%s", why) : 0;
+}
+
 /* Completes @request with @value, and submits it. */
 static int
 submit(struct call *call, const struct skein_type *type, const void *value,
        struct skein_typed_request *request, uint64_t deadline_ns)
 {
     const struct skein_typed_machine *machine = call->caller->machine;
-    struct skein_json json;
-    struct skein_key_part routing;
-    char why[SKEIN_WHY_BYTES_MAX], first[512];
-    type_begin_json(&call->scratch, &json);
-    json.data = first;
-    json.capacity = sizeof(first);
-    skein_json_object(&json, NULL);
-    const struct skein_field *wrong =
-        type_write(&json, handler_name(call->handler), type, value, SKEIN_ENCODING_STORED);
-    skein_json_end(&json);
-    int rc = type_finish(&json, wrong, &request->text, why);
+    char first[512];
+    uint64_t number;
+    int rc = write_request(call, type, value, first, sizeof(first), &request->text);
     if (rc < 0)
-        return failure_record(rc, 0, "%s", why);
+        return rc;
     if (machine->routed_by && !request->visit) {
         const struct skein_field *field = key_routing_field(machine, type);
         if (!field)
             usage_fail("skein_typed_call", "the query %s has no field %s; use skein_typed_list",
                        type->name, machine->routed_by);
-        bool is_whole = key_part_of(field, value, &routing);
-        skein_assert(is_whole); /* it was just written */
-        request->routing = &routing;
+        request->key = key_routing_bytes(field, value, &number);
     }
     request->is_command = call->handler->is_command;
     request->edition = call->handler->edition;
     rc = skein_typed_submit(call->caller, request, deadline_ns);
-    request->routing = NULL;
-    request->text = (struct skein_bytes){0};
+    request->key = request->text = (struct skein_bytes){0};
     return rc;
 }
 

@@ -2,6 +2,8 @@
 /* Described structs as the keys of core/type/key.c. */
 #include "node/typed/typed.h"
 
+#include <endian.h>
+
 static bool
 is_text(const struct skein_field *field)
 {
@@ -19,9 +21,12 @@ key_is_part(const struct skein_field *field)
 const struct skein_field *
 key_routing_field(const struct skein_typed_machine *machine, const struct skein_type *type)
 {
-    for (size_t i = 0; machine->routed_by && i < type->count; i++)
-        if (strcmp(field_name(&type->fields[i]), machine->routed_by) == 0)
+    /* The linker usually merges equal literals. */
+    for (size_t i = 0; machine->routed_by && i < type->count; i++) {
+        const char *name = field_name(&type->fields[i]);
+        if (name == machine->routed_by || strcmp(name, machine->routed_by) == 0)
             return key_is_part(&type->fields[i]) ? &type->fields[i] : NULL;
+    }
     return NULL;
 }
 
@@ -32,7 +37,8 @@ key_routing_part(const struct skein_typed_machine *machine, const struct skein_t
     return field ? (size_t)(field - type->fields) : 0;
 }
 
-bool
+/* **Returns** false if a char array lacks its NUL. */
+static bool
 key_part_of(const struct skein_field *field, const void *value, struct skein_key_part *out_part)
 {
     const char *item = (const char *)value + field->offset;
@@ -42,6 +48,20 @@ key_part_of(const struct skein_field *field, const void *value, struct skein_key
     out_part->number = field_load(item, field->item_bytes, field->kind == SKEIN_KIND_INT);
     out_part->is_negative = field->kind == SKEIN_KIND_INT && out_part->number >> 63;
     return true;
+}
+
+/* Text in C has no 0, so it is its own routing key. An empty one is routed by the 0 that ends it.
+ */
+struct skein_bytes
+key_routing_bytes(const struct skein_field *field, const void *value, uint64_t *buffer)
+{
+    struct skein_key_part part;
+    bool is_whole = key_part_of(field, value, &part);
+    skein_assert(is_whole);
+    if (part.text)
+        return skein_bytes_static(part.text, part.bytes > 0 ? part.bytes : 1);
+    *buffer = htobe64(part.number);
+    return skein_bytes_static(buffer, sizeof(*buffer));
 }
 
 bool

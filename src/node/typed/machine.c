@@ -17,13 +17,21 @@ static const char timer_command[] = {'t', 'i', 'm', 'e', 'r'};
 
 /* ---- requests ---- */
 
-static const struct skein_typed_handler *
-find_handler(const struct step *step, struct skein_json_value key)
+const struct skein_typed_handler *
+typed_find_handler(const struct skein_typed_machine *machine, struct bytes request,
+                   struct skein_bytes *out_value)
 {
-    for (const struct skein_typed_handler *at = step->machine->requests; at->type; at++) {
-        const char *name = handler_name(at);
-        if (at->is_command == step->writes && strlen(name) == key.bytes - 2 &&
-            memcmp(name, key.text + 1, key.bytes - 2) == 0)
+    const struct skein_bytes text = skein_key_skip(request.data, request.count);
+    if (text.count < 2 || memcmp(text.data, "{\"", 2) != 0 || text.data[text.count - 1] != '}')
+        return NULL;
+    const uint8_t *name = text.data + 2, *quote = memchr(name, '"', text.count - 2);
+    if (!quote || quote[1] != ':')
+        return NULL;
+    const size_t bytes = (size_t)(quote - name);
+    *out_value = (struct skein_bytes){NULL, quote + 2, text.count - bytes - strlen("{\"\":}")};
+    for (const struct skein_typed_handler *at = machine->requests; at->type; at++) {
+        const char *own = handler_name(at);
+        if (own[0] == (char)name[0] && strlen(own) == bytes && memcmp(own, name, bytes) == 0)
             return at;
     }
     return NULL;
@@ -33,20 +41,16 @@ find_handler(const struct step *step, struct skein_json_value key)
 static __attribute__((noinline)) const struct skein_typed_handler *
 read_request(struct step *step, const struct skein_command *command, void **out_request)
 {
-    const struct skein_bytes json = skein_key_skip(command->data, command->count);
-    const char *text = (const char *)json.data;
-    const struct skein_typed_handler *handler = NULL;
-    struct skein_json_value outer, at = {0}, more;
+    struct skein_bytes value;
     struct skein_json_error error;
-    strcpy(error.text, "its name is unknown");
-    if (skein_json_parse_why(text, json.count, &outer, &error) >= 0 && outer.text[0] == '{' &&
-        skein_json_next(outer, &at) && (handler = find_handler(step, at))) {
-        skein_json_next(outer, &at);
-        more = at;
+    const struct skein_typed_handler *handler =
+        typed_find_handler(step->machine, bytes_borrow(command->data, command->count), &value);
+    if (!handler || handler->is_command != step->writes) {
+        strcpy(error.text, "its name is unknown");
+    } else {
         *out_request = skein_arena_alloc(&step->arena, handler->type()->bytes);
-        if (!skein_json_next(outer, &more) &&
-            type_read(handler->type(), *out_request, SKEIN_ENCODING_STORED, text, at, &step->arena,
-                      &error) == 0)
+        if (skein_struct_read(handler->type(), *out_request, SKEIN_ENCODING_STORED, value.data,
+                              value.count, &step->arena, &error) == 0)
             return handler;
     }
     step_cannot_read(step, step->writes ? "a command" : "a query", "", error.text);

@@ -84,6 +84,12 @@ step_write(struct step_text *out, const struct skein_type *type, const void *val
 {
     struct skein_json json;
     out->arena = (struct skein_arena){.bytes_max = SIZE_MAX};
+    if (encoding == SKEIN_ENCODING_STORED) {
+        size_t bytes = type_write_quickly(type, value, out->first, sizeof(out->first));
+        out->bytes = (struct skein_bytes){NULL, (const uint8_t *)out->first, bytes};
+        if (bytes > 0)
+            return 0;
+    }
     type_begin_json(&out->arena, &json);
     json.data = out->first;
     json.capacity = sizeof(out->first);
@@ -145,7 +151,11 @@ static void
 require_listed(const struct step *step, const struct skein_typed_table *table)
 {
     for (const struct skein_typed_table *const *at = step->machine->tables; at && *at; at++)
-        if (*at == table || strcmp((*at)->name, table->name) == 0)
+        if (*at == table)
+            return;
+    /* Each source file has its own copy of a table. */
+    for (const struct skein_typed_table *const *at = step->machine->tables; at && *at; at++)
+        if (strcmp((*at)->name, table->name) == 0)
             return;
     usage_fail("SKEIN_TABLE", "add %s to the machine's `tables`", table->name);
 }

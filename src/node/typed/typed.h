@@ -54,11 +54,13 @@ const struct skein_field *key_routing_field(const struct skein_typed_machine *ma
 /* key_routing_part - the index of the part that routes a row with the key @type. */
 size_t key_routing_part(const struct skein_typed_machine *machine, const struct skein_type *type);
 
-/* key_part_of - get @field of @value. **Returns** false if a char array lacks its NUL. */
-bool key_part_of(const struct skein_field *field, const void *value,
-                 struct skein_key_part *out_part) SKEIN_MUST_CHECK;
+/* key_routing_bytes - the routing key of the rows that have this @field of @value, which must have
+ * been written. It borrows from @value or from @buffer. */
+struct skein_bytes key_routing_bytes(const struct skein_field *field, const void *value,
+                                     uint64_t *buffer);
 
-/* key_put_parts - append the first @count fields of @value. **Returns** as key_part_of. */
+/* key_put_parts - append the first @count fields of @value.
+ * **Returns** false if a char array lacks its NUL. */
 bool key_put_parts(struct wire_writer *out, const struct skein_type *type, const void *value,
                    size_t count, size_t routing_part) SKEIN_MUST_CHECK;
 
@@ -80,6 +82,11 @@ void typed_query(void *table, const struct skein_command *command, struct skein_
 uint64_t typed_next_timer_ms(void *table);
 void typed_migrate(void *table, uint16_t edition, const struct skein_command *command,
                    struct skein_reply *next);
+
+/* typed_find_handler - the handler that @request names, or NULL, and the text of its struct. */
+const struct skein_typed_handler *typed_find_handler(const struct skein_typed_machine *machine,
+                                                     struct bytes request,
+                                                     struct skein_bytes *out_value);
 
 bool typed_is_timer(const void *command, size_t count);
 
