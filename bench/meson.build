@@ -26,11 +26,15 @@ executable('bench_splice', 'splice.c', include_directories: inc, dependencies: c
 executable('bench_store', 'store.c', include_directories: inc,
   dependencies: [table_lmdb, core], build_by_default: false)
 executable('bench_counters', 'counters.c', dependencies: node, build_by_default: false)
+executable('bench_holds', 'typed/holds.c', dependencies: node, build_by_default: false)
 executable('bench_tokens', 'tokens.c', dependencies: node, build_by_default: false)
 if have_cluster and jansson.found() and add_languages('cpp', native: false, required: false)
   executable('bench_jobs', '../examples/jobs/jobs.cc', dependencies: node,
     cpp_args: [program_args, '-Wno-missing-field-initializers', '-fno-omit-frame-pointer'],
     override_options: ['cpp_std=c++17'], build_by_default: false)
+  executable('bench_typed_table', 'typed/table.cc', dependencies: node,
+    cpp_args: [program_args, '-Wno-missing-field-initializers'], override_options: ['cpp_std=c++17'],
+    build_by_default: false)
   executable('bench_jobs_load', 'whole_service/load.c', dependencies: msg, build_by_default: false)
 endif
 executable('bench_overload', 'overload.c', 'overload_client.c', 'overload_server.c',

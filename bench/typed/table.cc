@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+// The CPU time of put and get on 100,000 numbers, in a typed table within one command, and in a
+// std::map. It prints the nanoseconds of each, and takes the flags of one node.
+#include <ctime>
+#include <map>
+
+#include "skein/node.hpp"
+#include "skein/node_cluster.h"
+
+namespace {
+
+constexpr uint64_t row_count = 100000;
+volatile uint64_t sink;
+
+double cpu_ns()
+{
+    timespec now;
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    return 1e9 * static_cast<double>(now.tv_sec) + static_cast<double>(now.tv_nsec);
+}
+
+// The first turn of `put` adds the rows, so the best turn replaces them.
+template <class F> void print_best(const char *name, F fn)
+{
+    double best_ns = HUGE_VAL;
+    for (int turn = 0; turn < 5; turn++) {
+        const double begun_ns = cpu_ns();
+        for (uint64_t i = 0; i < row_count; i++)
+            fn(i * 7919 % row_count);
+        best_ns = std::min(best_ns, cpu_ns() - begun_ns);
+    }
+    std::printf("%s %.1f\n", name, best_ns / row_count);
+}
+
+struct Measure {
+    SKEIN_FIELDS()
+};
+
+struct Numbers : skein::machine<> {
+    static constexpr const char *name = "numbers";
+    using commands = skein::one_of<Measure>;
+    skein::table<uint64_t, uint64_t> numbers{this, "numbers"};
+
+    void apply(const Measure &)
+    {
+        print_best("put", [&](uint64_t key) { numbers.put(key, key); });
+        print_best("get", [&](uint64_t key) { sink = numbers.get(key).value(); });
+    }
+};
+
+int argument_count;
+
+int run(void *arguments)
+{
+    skein::service<Numbers> service;
+    char why[SKEIN_WHY_BYTES_MAX];
+    skein_node *node;
+    if (skein_node_open(&node, &service.options, argument_count, static_cast<char **>(arguments), why) < 0)
+        return std::fprintf(stderr, "%s\n", why), 1;
+    for (skein_node_view view{}; !view.leads;)
+        skein::detail::check(skein_node_wait_view(node, &view, SKEIN_NEVER));
+    skein::node<Numbers>(node).write(Measure{});
+    skein_node_close(node);
+    return 0;
+}
+
+} // namespace
+
+int main(int argc, char **argv)
+{
+    std::map<uint64_t, uint64_t> numbers;
+    print_best("map-put", [&](uint64_t key) { numbers[key] = key; });
+    print_best("map-get", [&](uint64_t key) { sink = numbers.at(key); });
+    skein_runtime_options options{};
+    options.shard_count = 1;
+    options.stall_ns = SKEIN_NEVER;
+    argument_count = argc - 1;
+    int status = 1;
+    return skein_runtime_run(&options, run, argv + 1, &status, nullptr) < 0 ? 1 : status;
+}
