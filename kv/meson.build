@@ -34,7 +34,7 @@ kv_folders = {
     'keyspace_walk', 'usage', 'watched'],
   'machine/types': ['bits', 'collection', 'fields', 'geo', 'object', 'stream', 'stream_group',
     'stream_idempotence', 'tree_object', 'tree_read', 'tree_write'],
-  'partition': ['feed', 'part_replica', 'notes', 'serve', 'shards', 'turn_order',
+  'partition': ['feed', 'holders', 'part_replica', 'serve', 'shards', 'turn_order',
     'turn_place', 'turn_submit'],
   'rdb': ['crc64', 'import', 'input', 'module', 'packed', 'read_file', 'read_value', 'stream_read',
     'stream_write', 'write'],

@@ -182,25 +182,51 @@ survey_part_replicas(struct kv_shortage *shortage)
     shortage->part_replica_surplus = survey.surplus;
 }
 
+/* With a map, every node that reports a shortage or a limit concerns some partition. */
+static shortage_filter *
+filter_of(const struct kv_shortage *shortage)
+{
+    return map_of(shortage) ? NULL : replica_is_live_voter;
+}
+
+static bool
+has_peers(const struct kv_shortage *shortage)
+{
+    return shortage->replica || map_of(shortage);
+}
+
+static void
+tell_peers(struct kv_shortage *shortage, uint8_t reasons)
+{
+    const struct partition_map *map = map_of(shortage);
+    struct shortage_report own = {reasons, shortage->memory.reported_bytes};
+    if (map)
+        own = kv_holders_limit(map, shortage->options->node, own);
+    bool has_changed = shortage_publish(shortage->reports, own);
+    if (has_changed && shortage->replica)
+        replica_offer_shortage(shortage->replica);
+    if (map)
+        partition_offer_shortage(shortage->shards->of[0]->partitions, PARTITION_NODE_NO_DATA,
+                                 has_changed);
+}
+
 static void
 exchange_with_peers(struct kv_shortage *shortage)
 {
     struct kv_shards *shards = shortage->shards;
-    const uint8_t reclaims = KV_SHORT_OF_MEMORY | KV_SHORT_RECLAIMS;
+    const uint8_t reclaims = SHORT_OF_MEMORY | SHORT_RECLAIMS;
     uint8_t before = shortage->peer_reclaims ? reclaims : shortage->peers;
     uint8_t own = shortage->own_reclaims && !shortage->own ? reclaims : shortage->own;
-    uint8_t peers = 0;
-    if (shortage->replica) {
-        replica_report_shortage(shortage->replica, own);
-        peers = replica_peer_shortage(shortage->replica, &shortage->peer_node);
+    struct short_node worst = {0};
+    if (has_peers(shortage)) {
+        tell_peers(shortage, own);
+        worst = shortage_worst(shortage->reports, filter_of(shortage), shortage->replica);
     }
-    bool has_map = shards && map_of(shortage);
-    if (has_map) {
-        shards->reports.own.shortage = own;
-        shards->reports.root.node = shortage->peer_node;
-        shards->reports.root.shortage = peers;
-        peers = kv_notes_shortage(shards, own, &shortage->peer_node);
-    }
+    uint8_t peers = worst.reasons;
+    bool has_map = map_of(shortage) != NULL;
+    if (shards)
+        shards->own_shortage = own;
+    shortage->peer_node = worst.node;
     shortage->is_by_partition = has_map && (own || peers) && !shortage->has_lost_files;
     shortage->peer_reclaims = peers == reclaims;
     shortage->peers = shortage->peer_reclaims ? 0 : peers;
@@ -230,26 +256,21 @@ room_to_report(const struct kv_shortage *shortage, const struct kv_machine_stats
     return last == 0 || change > last / 8 + MIB ? bytes : last;
 }
 
-/* Exchanges reports of available memory with the voters. A voter's report is slightly old, and the
+/* Compares this node's available memory with the voters'. A voter's report is slightly old, and the
  * voter may lag. So the memory that this node has used up lately, or uses until the next call, is
  * subtracted from the voter's figure too. */
 static void
-exchange_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
+compare_room(struct kv_shortage *shortage, const struct kv_machine_stats *stats)
 {
     struct kv_room_watch *memory = &shortage->memory;
     struct kv_room *room = memory->room;
     uint64_t peers_bytes = UINT64_MAX, now_ns = skein_now_ns();
     memory->reported_bytes = room_to_report(shortage, stats);
-    if (shortage->replica) {
-        replica_report_room(shortage->replica, memory->reported_bytes);
-        peers_bytes = replica_peer_room(shortage->replica);
-    }
-    if (shortage->shards) {
-        shortage->shards->reports.root.room_bytes = peers_bytes;
-        shortage->shards->reports.own.room_bytes = stats->on_disk ? memory->reported_bytes : 0;
+    if (has_peers(shortage))
         peers_bytes =
-            amount_min(peers_bytes, kv_notes_room(shortage->shards, memory->reported_bytes));
-    }
+            shortage_least_room(shortage->reports, filter_of(shortage), shortage->replica);
+    if (shortage->shards)
+        shortage->shards->own_room_bytes = stats->on_disk ? memory->reported_bytes : 0;
     room->has_several_leaders = group_count(shortage) > 1 || map_of(shortage);
     if (stats->on_disk && memory->reported_bytes)
         peers_bytes = amount_min(peers_bytes, memory->reported_bytes);
@@ -277,7 +298,7 @@ available_in_process(struct kv_shortage *shortage, const struct kv_machine_stats
     struct kv_room_watch *memory = &shortage->memory;
     if (!memory->room)
         return INT64_MAX;
-    exchange_room(shortage, stats);
+    compare_room(shortage, stats);
     if (!memory->room->process_bytes_max)
         return INT64_MAX;
     int64_t bytes = kv_room_available(memory->room, MEMORY_FOR_SMALL_WRITE);
@@ -297,18 +318,18 @@ static void
 log_change(const struct kv_shortage *shortage, uint8_t own)
 {
     uint8_t begun = own & ~shortage->own;
-    if ((begun & KV_SHORT_OF_MEMORY) && shortage->memory.is_exhausted)
+    if ((begun & SHORT_OF_MEMORY) && shortage->memory.is_exhausted)
         obs_log(OBS_WARN, "kv",
                 "the process is near its memory limit: refusing writes that add data",
                 "used_bytes=%" PRIu64 " limit_bytes=%" PRIu64
                 " fix=\"delete keys, or raise the limit\"",
                 shortage->memory_bytes, shortage->memory.limits.bound_bytes);
-    else if (begun & KV_SHORT_OF_MEMORY)
+    else if (begun & SHORT_OF_MEMORY)
         obs_log(OBS_WARN, "kv", "memory is short: refusing writes that add data",
                 "used_bytes=%" PRIu64 " maxmemory=%" PRIu64
                 " fix=\"delete keys, or raise --maxmemory\"",
                 shortage->memory_bytes, shortage->maxmemory_bytes);
-    if ((begun & KV_SHORT_OF_DISK) && !shortage->has_lost_files)
+    if ((begun & SHORT_OF_DISK) && !shortage->has_lost_files)
         obs_log(OBS_WARN, "kv", "disk space is short: refusing writes that add data",
                 "free_bytes=%" PRIu64 " reserve_bytes=%" PRIu64
                 " fix=\"delete keys, or make room for the reserve and the next checkpoint\"",
@@ -441,8 +462,8 @@ judge(struct kv_shortage *shortage)
     enum admission memory = judge_memory(shortage, &memory_room);
     skein_assert((memory == ADMISSION_ADMIT) == (memory_room > 0));
     shortage->disk_room_bytes = shortage->has_lost_files ? 0 : disk_of(shortage).room_bytes;
-    uint8_t own = (memory == ADMISSION_REFUSE ? KV_SHORT_OF_MEMORY : 0) |
-                  (shortage->disk_room_bytes ? 0 : KV_SHORT_OF_DISK);
+    uint8_t own = (memory == ADMISSION_REFUSE ? SHORT_OF_MEMORY : 0) |
+                  (shortage->disk_room_bytes ? 0 : SHORT_OF_DISK);
     log_change(shortage, own);
     shortage->own = own;
     shortage->own_reclaims = memory == ADMISSION_WAIT;
@@ -563,7 +584,7 @@ compact(struct kv_shortage *shortage, const struct kv_machine_stats *stats, uint
      * transaction. */
     uint64_t state = 1 + stats->commands_total + stats->disk.used_bytes;
     /* A checkpoint also frees the log's memory, and a table's unwritten changes. */
-    if (!(shortage->own & KV_SHORT_OF_DISK) && !shortage->memory.is_exhausted)
+    if (!(shortage->own & SHORT_OF_DISK) && !shortage->memory.is_exhausted)
         shortage->compacted_state = 0;
     else if (stats->on_disk)
         due |= state != shortage->compacted_state;
@@ -646,7 +667,7 @@ kv_shortage_describe(const struct kv_shortage *shortage, char *out_text, size_t 
 {
     uint64_t limit_mib = shortage->memory.limits.bound_bytes / MIB;
     uint64_t evicted_ns = shortage->evicted_early_ns;
-    bool refuses = shortage->own & KV_SHORT_OF_MEMORY;
+    bool refuses = shortage->own & SHORT_OF_MEMORY;
     if (refuses && shortage->memory.is_exhausted)
         snprintf(out_text, text_bytes,
                  "writes are refused: the process is near its memory limit of %" PRIu64 " MiB",
@@ -710,9 +731,10 @@ kv_shortage_start(struct kv_shortage *shortage, struct replica *replica, struct 
                   struct skein_scope *scope)
 {
     *shortage = (struct kv_shortage){.measure = measure,
-                                     .find_short = kv_notes_find_short,
+                                     .find_short = kv_holders_shortage,
                                      .replica = replica,
                                      .shards = shards,
+                                     .reports = reports_of(options->link),
                                      .options = options,
                                      .resources = *resources,
                                      .memory.room = resources->room};

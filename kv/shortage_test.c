@@ -60,7 +60,7 @@ disk_room(uint64_t free_bytes)
     machine.free_bytes = free_bytes;
     account_refresh(account);
     shortage.measure(&shortage);
-    EXPECT(shortage.own == (shortage.disk_room_bytes ? 0 : KV_SHORT_OF_DISK));
+    EXPECT(shortage.own == (shortage.disk_room_bytes ? 0 : SHORT_OF_DISK));
     return shortage.disk_room_bytes;
 }
 
@@ -87,7 +87,7 @@ memory_limit(void)
     EXPECT(kv_shortage_admission(&shortage) == ADMISSION_WAIT && shortage.allowance_bytes == 0);
     shortage.has_no_victims = true;
     shortage.measure(&shortage);
-    EXPECT(shortage.own == KV_SHORT_OF_MEMORY);
+    EXPECT(shortage.own == SHORT_OF_MEMORY);
     data->on_disk = true;
     shortage.measure(&shortage);
     EXPECT(shortage.own == 0 && !shortage.evicts && shortage.highest_memory_bytes == 1000);

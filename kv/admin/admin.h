@@ -40,7 +40,7 @@ int kv_browse_value(void *arg, struct admin_browse *browse);
 int kv_browse_contended(void *arg, struct admin_browse *browse);
 
 struct kv_server;
-/* kv_report_contended - add the node's "contended_keys" to @report, if it has any. */
-void kv_report_contended(const struct kv_server *server, struct json_t *report);
+/* kv_report_contended - add the node's contended keys to @report, if it has any. */
+void kv_report_contended(const struct kv_server *server, struct node_report *report);
 
 #endif

@@ -459,7 +459,7 @@ kv_browse_value(void *arg, struct admin_browse *browse)
 /* ---- contended keys ---- */
 
 void
-kv_report_contended(const struct kv_server *server, json_t *report)
+kv_report_contended(const struct kv_server *server, struct node_report *report)
 {
     struct txn_contention *sum = mem_zalloc(sizeof(*sum));
     txn_contention_add(sum, &server->collected.workers.contention, skein_now_ns());

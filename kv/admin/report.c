@@ -12,17 +12,18 @@ per_second(uint64_t count, uint64_t elapsed_ns)
 }
 
 static void
-describe_transactions(struct kv_admin *admin, const struct kv_server *server, json_t *report)
+describe_transactions(struct kv_admin *admin, const struct kv_server *server,
+                      struct node_report *report)
 {
     const struct txn_stats now = kv_server_transactions(server);
     uint64_t now_ns = skein_now_ns();
     uint64_t elapsed_ns = admin->reported.at_ns ? now_ns - admin->reported.at_ns : 0;
-    json_object_update_new(
-        report, json_pack("{s:I,s:I,s:I,s:I}", "transactions", (json_int_t)now.started, "conflicts",
-                          (json_int_t)now.conflicts, "transactions_per_second",
-                          per_second(now.started - admin->reported.transaction_count, elapsed_ns),
-                          "conflicts_per_second",
-                          per_second(now.conflicts - admin->reported.conflict_count, elapsed_ns)));
+    report_put_number(report, FIGURE_TRANSACTIONS, (int64_t)now.started);
+    report_put_number(report, FIGURE_CONFLICTS, (int64_t)now.conflicts);
+    report_put_number(report, FIGURE_TRANSACTIONS_PER_SECOND,
+                      per_second(now.started - admin->reported.transaction_count, elapsed_ns));
+    report_put_number(report, FIGURE_CONFLICTS_PER_SECOND,
+                      per_second(now.conflicts - admin->reported.conflict_count, elapsed_ns));
     admin->reported.at_ns = now_ns;
     admin->reported.transaction_count = now.started;
     admin->reported.conflict_count = now.conflicts;
@@ -30,7 +31,7 @@ describe_transactions(struct kv_admin *admin, const struct kv_server *server, js
 
 /* The report's usage has just gathered the entries of the other shards. */
 static void
-describe(void *arg, json_t *report)
+describe(void *arg, struct node_report *report)
 {
     const struct kv_server *server = kv_node_server(((struct kv_admin *)arg)->node);
     struct slow_command slow[SLOW_COUNT_MAX];

@@ -132,7 +132,6 @@ static const struct partition_hooks hooks = {.open = kv_part_replica_open,
                                              .has_room = has_room,
                                              .serve = kv_serve,
                                              .on_map = on_map,
-                                             .on_note = kv_notes_receive,
                                              .is_long_read = kv_is_long_read,
                                              .read_long = read_long};
 
@@ -178,12 +177,12 @@ kv_shards_create(const struct kv_node_options *options, const struct kv_machine_
         shards->count;
     shards->room_bytes = options->resources.is_watched ? 0 : UINT64_MAX;
     shards->of = mem_zalloc(shards->count * sizeof(struct kv_shard *));
-    shards->reports.own.node = options->replica.node;
+    shards->reports = reports_of(options->replica.link);
     skein_scope_init(&shards->scope);
     partition_on_all(open_shard, shards);
     if (machine->room) {
         machine->room->owner = shards;
-        machine->room->holders_room = kv_notes_holders_room;
+        machine->room->holders_room = kv_holders_room;
     }
     return shards;
 }

@@ -54,22 +54,6 @@ struct kv_shard {
     struct transfer_sources sources;
 };
 
-/* A node's latest report of its shortage (notes.c). Shard 0 writes it, and all shards read it. */
-struct kv_node_report {
-    _Atomic uint32_t node;
-    _Atomic uint8_t shortage;    /* KV_SHORT_ bits */
-    _Atomic uint64_t room_bytes; /* the node's available memory, or 0 if it has no limit */
-    uint64_t heard_ns;           /* only shard 0 uses this */
-};
-
-struct kv_node_reports {
-    struct kv_node_report own;
-    /* The worst shortage in the members' status messages, such as a witness's. */
-    struct kv_node_report root;
-    _Atomic uint32_t count;
-    struct kv_node_report others[SKEIN_PARTITION_NODES_MAX];
-};
-
 struct kv_shards {
     /* These fields do not change while the shards run. */
     struct kv_node_options options;
@@ -79,7 +63,10 @@ struct kv_shards {
     struct kv_shard **of;
     uint64_t feed_bytes_max; /* the limit on the feeds of each shard */
     atomic_bool has_had_subscribers;
-    struct kv_node_reports reports;
+    struct reports *reports;
+    /* Shard 0 writes these two for holders.c, which reads them on any shard. */
+    _Atomic uint8_t own_shortage;    /* SHORT_ bits */
+    _Atomic uint64_t own_room_bytes; /* 0 unless it limits this node's own writes */
 
     /* The remaining fields belong to shard 0. */
     struct skein_scope scope;
@@ -87,9 +74,6 @@ struct kv_shards {
     /* Above this much data in memory, the node evicts keys or refuses writes. */
     uint64_t limit_bytes;
     bool evicts;
-    uint8_t reported_shortage;
-    uint64_t reported_ns;
-    uint64_t reported_room_bytes;
 };
 
 static inline struct kv_shard *
@@ -158,23 +142,15 @@ int kv_part_replica_prune(void *shards, struct replica *replica, uint32_t genera
  * entry. */
 struct kv_slots kv_part_replica_slots(const struct kv_part_replica *part_replica);
 
-/* ---- notes.c ---- */
+/* ---- holders.c ---- */
 
-enum { KV_NOTE_SHORTAGE = 2 };
-
-void kv_notes_receive(void *shards, uint32_t from, struct bytes note);
-/* kv_notes_shortage - report this node's shortage to all nodes, if a report is due. Runs on
- * shard 0.
- * **Returns** the worst shortage of another node, or 0. @out_node gets that node's number. */
-uint8_t kv_notes_shortage(struct kv_shards *shards, uint8_t own, uint32_t *out_node);
-/* kv_notes_room - record this node's available memory, which the next kv_notes_shortage reports.
- * **Returns** the least that another node has reported. It corresponds to replica_report_room
- * and replica_peer_room. */
-uint64_t kv_notes_room(struct kv_shards *shards, uint64_t own_bytes);
-/* kv_notes_find_short, kv_notes_holders_room - the worst shortage and the least available memory
- * among the nodes that hold any of @slots. They run on any shard. */
-struct kv_short_node kv_notes_find_short(struct kv_shards *shards, struct kv_slots slots);
-uint64_t kv_notes_holders_room(void *shards, struct kv_slots slots);
+/* kv_holders_limit - the part of @own, the state of @node, that other nodes' writes must heed. */
+struct shortage_report kv_holders_limit(const struct partition_map *map, uint32_t node,
+                                        struct shortage_report own);
+/* kv_holders_shortage, kv_holders_room - the worst shortage and the least available memory among
+ * the nodes that hold @slots. They run on any shard. */
+struct short_node kv_holders_shortage(struct kv_shards *shards, struct kv_slots slots);
+uint64_t kv_holders_room(void *shards, struct kv_slots slots);
 
 /* ---- serve.c ---- */
 

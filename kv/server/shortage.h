@@ -7,6 +7,7 @@
 #include "kv/machine/evict.h"
 #include "kv/machine/machine.h"
 #include "kv/server/capacity.h"
+#include "peer/shortage.h"
 #include "skein/fiber.h"
 
 /*
@@ -16,40 +17,11 @@
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the
  * log is always applied, so replicas agree whatever their limits are. Nodes learn of each other's
- * shortage from their status messages, and with a partition map from kv/partition/notes.c.
+ * shortage through peer/shortage.h.
  *
  * A measurement grants an allowance of bytes, a fraction of the room that is left. Writes draw on
  * it, and the write that exhausts it measures again, so the common path costs one subtraction.
  */
-
-/* The reasons for a shortage, as bits that are sent to peers. KV_SHORT_RECLAIMS is set only with
- * KV_SHORT_OF_MEMORY. It means that the node is freeing memory, so writes should wait instead of
- * being refused. */
-enum { KV_SHORT_OF_MEMORY = 1, KV_SHORT_OF_DISK = 2, KV_SHORT_RECLAIMS = 4 };
-
-/* The worst shortage among some nodes, and the node that has it. */
-struct kv_short_node {
-    uint8_t reasons; /* KV_SHORT_ bits; 0: no node is short */
-    uint32_t node;
-};
-
-static inline enum admission
-kv_short_admission(struct kv_short_node found)
-{
-    if (found.reasons == 0)
-        return ADMISSION_ADMIT;
-    return found.reasons & KV_SHORT_RECLAIMS ? ADMISSION_WAIT : ADMISSION_REFUSE;
-}
-
-/* kv_short_worse - the worse of two shortages. A full disk is the worst, because it stops even the
- * scripts that may still write during a memory shortage. */
-static inline struct kv_short_node
-kv_short_worse(struct kv_short_node a, struct kv_short_node b)
-{
-    if (kv_short_admission(a) != kv_short_admission(b))
-        return kv_short_admission(a) > kv_short_admission(b) ? a : b;
-    return b.reasons > a.reasons ? b : a;
-}
 
 /* A limit that kv_resources_fit derives from the others. */
 #define KV_LIMIT_AUTO UINT64_MAX
@@ -126,11 +98,11 @@ struct kv_shortage {
     uint64_t allowance_bytes;
     uint64_t refused_total;
     /* These fields are as of the last measurement. */
-    /* The KV_SHORT_OF_ bits of this node (own), and those of the voter peer_node (peers). */
+    /* The SHORT_OF_ bits of this node (own), and those of the voter peer_node (peers). */
     uint8_t own, peers;
     uint32_t peer_node;
     /* While this node or that voter is freeing memory, its flag here is set instead of
-     * KV_SHORT_OF_MEMORY, so that writes wait instead of being refused. */
+     * SHORT_OF_MEMORY, so that writes wait instead of being refused. */
     bool own_reclaims, peer_reclaims;
     uint64_t memory_bytes;         /* the memory that counts against maxmemory */
     uint64_t highest_memory_bytes; /* the most memory that the tables have ever used */
@@ -143,7 +115,7 @@ struct kv_shortage {
      * allowance then covers just the other partitions, so each write must ask find_short. Any shard
      * may use these two fields. */
     atomic_bool is_by_partition;
-    struct kv_short_node (*find_short)(struct kv_shards *shards, struct kv_slots slots);
+    struct short_node (*find_short)(struct kv_shards *shards, struct kv_slots slots);
     /* The limits in force, with KV_LIMIT_AUTO resolved. kv_shortage_set_limits sets them. */
     uint64_t maxmemory_bytes, disk_reserve_bytes;
     uint64_t capacity_bytes; /* the data that the process can hold; 0: no limit applies */
@@ -158,6 +130,7 @@ struct kv_shortage {
     /* The rest is private. */
     struct replica *replica;  /* NULL on a data node */
     struct kv_shards *shards; /* NULL without the partition library */
+    struct reports *reports;
     struct kv_machine_stats part_replica_stats;
     struct kv_surplus part_replica_surplus;
     bool part_replicas_want_checkpoint;

@@ -48,7 +48,7 @@ visit_target(const struct kv_write_target *target, bool only_growing, visit_fn *
 
 struct shortage_search {
     const struct kv_shortage *shortage;
-    struct kv_short_node worst;
+    struct short_node worst;
 };
 
 static void
@@ -56,10 +56,10 @@ note_shortage(void *arg, struct kv_slots slots)
 {
     struct shortage_search *search = arg;
     const struct kv_shortage *shortage = search->shortage;
-    search->worst = kv_short_worse(search->worst, shortage->find_short(shortage->shards, slots));
+    search->worst = short_node_worse(search->worst, shortage->find_short(shortage->shards, slots));
 }
 
-struct kv_short_node
+struct short_node
 kv_target_shortage(const struct kv_server *server, const struct kv_write_target *target)
 {
     const struct kv_shortage *shortage = kv_server_shortage(server);
@@ -69,20 +69,20 @@ kv_target_shortage(const struct kv_server *server, const struct kv_write_target 
         return search.worst;
     }
     if (!shortage || server->worker.main || kv_shortage_admission(shortage) == ADMISSION_ADMIT)
-        return (struct kv_short_node){0};
+        return (struct short_node){0};
     if (kv_shortage_admission(shortage) == ADMISSION_WAIT)
-        return (struct kv_short_node){KV_SHORT_OF_MEMORY | KV_SHORT_RECLAIMS};
-    return kv_short_worse((struct kv_short_node){shortage->own, server->options.node},
-                          (struct kv_short_node){shortage->peers, shortage->peer_node});
+        return (struct short_node){SHORT_OF_MEMORY | SHORT_RECLAIMS};
+    return short_node_worse((struct short_node){shortage->own, server->options.node},
+                            (struct short_node){shortage->peers, shortage->peer_node});
 }
 
 enum kv_lack
 kv_target_lack(const struct kv_server *server, const struct kv_write_target *target)
 {
-    const struct kv_short_node found = kv_target_shortage(server, target);
-    if (kv_short_admission(found) != ADMISSION_REFUSE)
+    const struct short_node found = kv_target_shortage(server, target);
+    if (short_node_admission(found) != ADMISSION_REFUSE)
         return KV_LACKS_NOTHING;
-    return found.reasons & KV_SHORT_OF_DISK ? KV_LACKS_DISK : KV_LACKS_MEMORY;
+    return found.reasons & SHORT_OF_DISK ? KV_LACKS_DISK : KV_LACKS_MEMORY;
 }
 
 struct room_search {

@@ -35,8 +35,8 @@ kv_server_is_short_by_partition(const struct kv_server *server)
 
 /* kv_target_shortage - the worst among those nodes. Other shards than the first learn only of a
  * shortage by partition, because in any other their connections have no allowance. */
-struct kv_short_node kv_target_shortage(const struct kv_server *server,
-                                        const struct kv_write_target *target);
+struct short_node kv_target_shortage(const struct kv_server *server,
+                                     const struct kv_write_target *target);
 /* kv_target_lack - the same as a script is told it. */
 enum kv_lack kv_target_lack(const struct kv_server *server, const struct kv_write_target *target);
 /* kv_target_room - kv_room_least, of this node and those. */

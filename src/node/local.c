@@ -11,6 +11,8 @@
 #include "net/addr.h"
 #include "config/origin.h"
 #include "node/service.h"
+#include "peer/conn/link_relay.h"
+#include "peer/shortage.h"
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/inspect.h"
@@ -173,8 +175,11 @@ skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes)
     uint64_t disk_bytes = disk_room(node->replicas.account);
     if (disk_bytes < (room_bytes ? room_bytes : UINT64_MAX))
         room_bytes = disk_bytes;
-    replica_report_room(root, room_bytes);
-    return amount_min(replica_peer_room(root), disk_bytes);
+    struct reports *reports = reports_of(replica_link_of(root));
+    const struct shortage_report own = {shortage_published(reports).reasons, room_bytes};
+    if (shortage_publish(reports, own))
+        replica_offer_shortage(root);
+    return amount_min(shortage_least_room(reports, replica_is_live_voter, root), disk_bytes);
 }
 
 struct skein_replica *

@@ -82,12 +82,6 @@ on_map(void *owner, struct partition_shard *shard)
         skein_wake_all(&user->cluster.view.changed);
 }
 
-static void
-on_note(void *owner, uint32_t from, struct bytes note)
-{
-    partition_api_take_note(((struct skein_node *)owner)->machine.partitions, from, note);
-}
-
 void
 node_record_request(void *node, bool is_write, uint64_t began_ns, int rc)
 {
@@ -117,7 +111,6 @@ open_replicas(struct skein_node *user, char out_why[512])
                                                  .serves_without_map = true,
                                                  .serve = serve,
                                                  .on_map = on_map,
-                                                 .on_note = on_note,
                                                  .may_partition = node_versions_may_partition,
                                                  .count_bytes = node_machine_count_bytes};
     static const struct partition_hooks without_drop = {

@@ -67,6 +67,22 @@ _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
                    PEER_QUIET_KEEP_ALIVE_NS + 2 * PEER_UNIT_NS < PEER_NAT_MEMORY_NS,
                "a keepalive that had to be repeated still finds the router's mapping");
 
+/* ---- reports ---- */
+
+/* A shortage holds up other nodes' writes, so it is repeated often and can expire soon. */
+#define PEER_SHORTAGE_NS (PEER_KEEP_ALIVE_NS / 2)
+/* A memory limit is repeated less often, because it lasts and every node tells it to every other.
+ */
+#define PEER_ROOM_NS (2 * PEER_KEEP_ALIVE_NS)
+/* Quiet nodes repeat their status section after this many keepalives. That only updates the figures
+ * that drift, because other messages show that the node is up. */
+#define PEER_STATUS_KEEP_ALIVES 4u
+/* Sections are offered by timers, which may fire this much before a repeat is due. */
+#define PEER_REPORT_EARLY_NS (PEER_KEEP_ALIVE_NS / 10)
+
+_Static_assert(2 * PEER_REPORT_EARLY_NS < PEER_SHORTAGE_NS,
+               "not every offer of a shortage causes a message");
+
 /* ---- connections ---- */
 
 /* The limit for a handshake. It does not follow the round trip, because it also bounds what a

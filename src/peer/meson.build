@@ -14,6 +14,7 @@ peer_lib = static_library('skein_peer',
   'conn/node.c',
   'call/caller.c', 'call/calls.c', 'call/serve.c',
   'previous/call.c',
+  'report/figures.c', 'report/reports.c', 'report/shortage.c', 'previous/report.c',
   include_directories: inc)
 peer = declare_dependency(link_with: peer_lib, include_directories: inc,
   dependencies: [quic, tls, net, disk, core, obs, base])
@@ -32,5 +33,7 @@ if build_tests
   endif
   # A function that this test defines replaces the library's.
   test('peer/call', executable('peer_call_test', 'call/call_test.c', dependencies: [peer, cmocka],
+    link_args: '-Wl,--allow-multiple-definition'), suite: 'unit', protocol: 'exitcode')
+  test('peer/reports', executable('peer_reports_test', 'report/reports_test.c', dependencies: peer,
     link_args: '-Wl,--allow-multiple-definition'), suite: 'unit', protocol: 'exitcode')
 endif

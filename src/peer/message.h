@@ -25,6 +25,8 @@ enum peer_type {
     PEER_TYPE_CALL = PEER_TYPE_FIRST, /* peer/call/internal.h */
     PEER_TYPE_REPLY,
 
+    PEER_REPORT = 20, /* peer/reports.h */
+
     PEER_TYPE_END = 32
 };
 

@@ -25,6 +25,7 @@ struct peer_node {
 
     struct peer_calls *calls;
     struct previous_calls *previous_calls;
+    struct reports *reports;
 };
 
 /* The part of a node that belongs to one shard. */

@@ -121,16 +121,11 @@ void replica_share_shard(struct replica *replica, struct replica *other);
 /* replica_want_checkpoint - checkpoint this Raft group soon, and cut its log. */
 void replica_want_checkpoint(struct replica *replica);
 
-/* replica_report_shortage - tell the peers which resources this node is short of. The bits mean
- * nothing to the replica. */
-void replica_report_shortage(struct replica *replica, uint8_t shortage);
-/* replica_peer_shortage - what the first other voter that is up and short of something reports,
- * and its number; 0 if there is none. */
-uint8_t replica_peer_shortage(struct replica *replica, uint32_t *out_node);
-/* replica_report_room - tell the peers at once how much more memory this node can take; 0: any. */
-void replica_report_room(struct replica *replica, uint64_t room_bytes);
-/* replica_peer_room - the least that another voter that is up reports; UINT64_MAX if none does. */
-uint64_t replica_peer_room(struct replica *replica);
+/* replica_offer_shortage - tell the members at once what this node has just published with
+ * shortage_publish (peer/shortage.h). The replica repeats it by itself. */
+void replica_offer_shortage(struct replica *replica);
+/* replica_is_live_voter - the shortage_filter for the writes of @replica, a struct replica. */
+bool replica_is_live_voter(const void *replica, uint32_t node);
 
 /* A node as its status messages describe it (replica/peer/status_msg.h). */
 struct replica_node {

@@ -36,6 +36,8 @@ foreach name, arguments : {
     'upgrade_keys_partitions': ['upgrade', '0.10.0', '--keys', '--partitions', '4'],
     'upgrade_calls': ['upgrade-calls', '0.10.0'],
     'upgrade_calls_partitions': ['upgrade-calls', '0.10.0', '--partitions', '2'],
+    'reports': ['with', '0.10.0', files('../compat/reports_test.py')],
+    'reports_partitions': ['with', '0.10.0', files('../compat/reports_test.py'), '--partitions', '5'],
     'upgrade_setup': ['upgrade-setup', '0.10.0'],
     'upgrade_counters': ['upgrade-counters', '0.10.0', '--partitions', '2'],
     'upgrade_etcd': ['upgrade-etcd', '0.10.0'],

@@ -151,7 +151,7 @@ evict_until(struct kv_server *server, uint64_t deadline_ns)
 {
     struct kv_shortage *shortage = server->options.shortage;
     for (int round = 0; kv_shortage_excess(shortage) && skein_now_ns() < deadline_ns; round++) {
-        if (round >= ROUNDS_MAX && !shortage->own_reclaims && !(shortage->own & KV_SHORT_OF_MEMORY))
+        if (round >= ROUNDS_MAX && !shortage->own_reclaims && !(shortage->own & SHORT_OF_MEMORY))
             break;
         if (!run_round(server, deadline_ns))
             return;
@@ -184,7 +184,7 @@ await_measurement(struct kv_server *server, uint64_t deadline_ns)
 static enum admission
 admission_of(const struct kv_server *server, const struct kv_write_target *target)
 {
-    return kv_short_admission(kv_target_shortage(server, target));
+    return short_node_admission(kv_target_shortage(server, target));
 }
 
 enum admission

@@ -228,13 +228,13 @@ kv_conn_refuse_growth(struct kv_conn *conn, const struct kv_write_target *target
         return refuse(conn, KV_REPLY_RECLAIMING);
     if (kv_conn_is_too_large(conn, target, request_bytes(conn), 1))
         return refuse(conn, KV_REPLY_NO_ROOM);
-    const struct kv_short_node found = kv_target_shortage(conn->server, target);
+    const struct short_node found = kv_target_shortage(conn->server, target);
     if (!found.reasons)
         return false;
     if (spares_script && !shortage->has_lost_files &&
         kv_server_has(conn->server, KV_FEATURE_SCRIPT_SHORTAGE))
         return false;
-    const char *text = found.reasons & KV_SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
+    const char *text = found.reasons & SHORT_OF_MEMORY ? KV_REPLY_OOM : KV_REPLY_NOSPACE;
     if (shortage->has_lost_files)
         return refuse(conn, "NOSPACE this node's data directory was deleted; unless other nodes "
                             "have the data, save a backup before you stop it.");

@@ -247,9 +247,9 @@ info_memory(struct wire_writer *text, const struct view *view)
     uint8_t lack = shortage ? shortage->own | shortage->peers : 0;
     put_size(text, "maxmemory", shortage ? kv_shortage_limit(shortage) : 0);
     kv_local_printf(text, "shortage:%s\r\n",
-                    lack & KV_SHORT_OF_MEMORY ? "memory"
-                    : lack                    ? "disk"
-                                              : "none");
+                    lack & SHORT_OF_MEMORY ? "memory"
+                    : lack                 ? "disk"
+                                           : "none");
     kv_local_printf(text, "maxmemory_policy:%s\r\n",
                     kv_evict_policy_name(shortage ? shortage->policy : 0));
     kv_local_printf(text, "memory_room:%" PRIu64 "\r\n",

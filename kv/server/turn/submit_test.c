@@ -351,7 +351,7 @@ eviction(struct fake *fake)
         uint32_t round_count;
         uint64_t allowance_bytes;
     } rows[] = {{1500, 0, "\1\1", 0, 1 << 20},  {1502, 0, "\1\1", 2, 1 << 20},
-                {1510, 0, "\1\1", 4, 32 << 10}, {1510, KV_SHORT_OF_MEMORY, "\1\1", 10, 1 << 20},
+                {1510, 0, "\1\1", 4, 32 << 10}, {1510, SHORT_OF_MEMORY, "\1\1", 10, 1 << 20},
                 {1510, 0, "\2\1", 1, 1 << 20},   /* no garbage, and no victim */
                 {1510, 0, "\1\20", 1, 1 << 20}}; /* no such database */
     struct kv_server *server = fake->server;

@@ -8,6 +8,7 @@
 #include "peer/conn/link_relay.h"
 #include "cluster/admin/relays.h"
 #include "cluster/partition/node.h"
+#include "peer/node.h"
 #include "replica/api/api.h"
 #include "replica/replica.h"
 #include "replica/status.h"
@@ -72,6 +73,7 @@ create(struct root_access *root, const struct skein_admin_options *options)
     admin->replica = root->replica;
     admin->partitions = root->partitions;
     describe_node(admin);
+    admin->reports = admin->peer_node->reports;
     admin->shard = skein_shard_current();
     admin->options = *options;
     /* A witness of a closed cluster must not obey strangers until the leader has told it so. */

@@ -153,9 +153,10 @@ admin_anonymous_role(struct skein_admin *admin)
     }
     if (!admin->replica)
         return SKEIN_ROLE_NONE;
-    const json_t *report = admin_report_of(admin, control_figures(admin->replica).leader, false);
-    int role = access_role_find(admin_text(report, "anonymous"));
-    if (admin_is_true(report, "logins_required") && admin->root->guard == ROOT_UNGUARDED)
+    const struct node_report *report =
+        admin_report_of(admin, control_figures(admin->replica).leader, false);
+    int role = access_role_find(report_text(report, FIGURE_ANONYMOUS));
+    if (report_has(report, FIGURE_LOGINS_REQUIRED) && admin->root->guard == ROOT_UNGUARDED)
         role = SKEIN_ROLE_NONE;
     if (role >= 0)
         admin->anonymous_role = (enum skein_role)role;
@@ -165,8 +166,9 @@ admin_anonymous_role(struct skein_admin *admin)
 bool
 admin_is_reported_closed(const struct skein_admin *admin)
 {
-    for (size_t i = 0; !admin->root->is_known && i < BASE_COUNT_OF(admin->peers.reports); i++)
-        if (admin_is_true(admin->peers.reports[i].value, "closed"))
+    uint32_t node;
+    for (uint32_t i = 0; !admin->root->is_known && (node = reports_node_at(admin->reports, i)); i++)
+        if (report_has(admin_report_of(admin, node, false), FIGURE_CLOSED))
             return true;
     return false;
 }

@@ -52,7 +52,7 @@ describe_halted(const struct halted_replica *one)
 }
 
 void
-admin_report_crashes(struct skein_admin *admin, json_t *report)
+admin_report_crashes(struct skein_admin *admin, struct node_report *report)
 {
     const struct crash_log *log =
         admin->partitions ? partition_shard_options(admin->partitions)->replica.crash_log : NULL;
@@ -62,12 +62,10 @@ admin_report_crashes(struct skein_admin *admin, json_t *report)
         return;
     const struct crash_report *last = crash_log_last(log, &is_new);
     if (last && (is_new || skein_wall_ns() / MS_NS < last->record.wall_ms + LISTED_MS))
-        json_object_set_new(report, "crash", describe_crash(last, is_new));
+        admin_put_figure(report, FIGURE_CRASH, describe_crash(last, is_new));
     halted_of_node(admin->partitions, &halted);
-    if (halted.count > 0)
-        json_object_set_new(report, "halted", json_array());
     for (size_t i = 0; i < halted.count && i < HALTED_COUNT_MAX; i++)
-        json_array_append_new(json_object_get(report, "halted"), describe_halted(&halted.list[i]));
+        admin_append_figure(report, FIGURE_HALTED, describe_halted(&halted.list[i]));
     halted_replicas_deinit(&halted);
 }
 
@@ -112,12 +110,13 @@ has_same_entry(const json_t *list, const json_t *halted)
 }
 
 void
-admin_announce_crashes(struct skein_admin *admin, struct crash_news *news, json_t *report)
+admin_announce_crashes(struct skein_admin *admin, struct crash_news *news)
 {
-    const json_t *crash = json_object_get(report, "crash");
-    json_t *halted = json_object_get(report, "halted");
+    const struct node_report *report = admin_report_of(admin, admin->node, false);
+    const json_t *crash = admin_figure(report, FIGURE_CRASH);
+    json_t *halted = admin_figure(report, FIGURE_HALTED);
     char message[1024];
-    if (admin_integer(report, "uptime_seconds") < CONNECTED_SECONDS &&
+    if (report_number(report, FIGURE_UPTIME_SECONDS) < CONNECTED_SECONDS &&
         !(admin->replica && control_figures(admin->replica).leader))
         return;
     if (admin_is_true(crash, "new") && !news->has_told_crash) {
@@ -165,8 +164,9 @@ static void
 judge_crash(struct health *health, const struct health_node *node, const json_t *crash)
 {
     const json_t *data = json_object_get(crash, "data");
-    int64_t age_s =
-        (admin_integer(node->report, "wall_ms") - admin_integer(data, "time_ms")) / 1000;
+    int64_t ahead_ms = reports_clock_ahead_ms(health->admin->reports, node->number);
+    int64_t now_ms = (int64_t)(skein_wall_ns() / MS_NS) + ahead_ms;
+    int64_t age_s = (now_ms - admin_integer(data, "time_ms")) / 1000;
     char message[1024], fix[ADVICE_BYTES];
     if (age_s > (int64_t)(LISTED_MS / 1000))
         return;
@@ -199,11 +199,11 @@ judge_halted(struct health *health, const struct health_node *node, const json_t
 void
 health_judge_crashes(struct health *health, const struct health_node *node)
 {
-    const json_t *halted = json_object_get(node->report, "halted");
+    const json_t *halted = admin_figure(node->report, FIGURE_HALTED);
     for (size_t i = 0; i < json_array_size(halted); i++)
         judge_halted(health, node, admin_json_at(halted, i));
-    if (json_object_get(node->report, "crash"))
-        judge_crash(health, node, json_object_get(node->report, "crash"));
+    if (admin_figure(node->report, FIGURE_CRASH))
+        judge_crash(health, node, admin_figure(node->report, FIGURE_CRASH));
 }
 
 /* ---- operations ---- */

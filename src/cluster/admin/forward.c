@@ -6,7 +6,7 @@
  * A data node passes a whole call to a member, unless it is ADMIN_LOCAL. That is PEER_OPERATION:
  *
  *   {"operation": NAME, "args": {}, "caller": NAME, "role": N, "command": BOOLEAN}
- *   {"news": [...]}    reports and events, as members send them to each other (peers.c)
+ *   {"news": [...]}    events, as members send them to each other (peers.c)
  *
  * A handler has other nodes do a step of its work with PEER_OPERATION_STEP:
  *
@@ -144,7 +144,7 @@ admin_send_news(struct skein_admin *admin)
     if (json_array_size(news) == 0)
         return;
     admin->peers.news = json_array();
-    /* Reports and events that cannot be delivered now are dropped, as between members. */
+    /* Events that cannot be delivered now are dropped, as between members. */
     (void)ask_member(
         admin->partitions, false, json_pack("{s:o}", "news", news),
         timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),

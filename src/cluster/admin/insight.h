@@ -3,6 +3,7 @@
 #define ADMIN_INSIGHT_H
 
 #include "base/bytes.h"
+#include "peer/figures.h"
 #include "skein/admin.h"
 #include "skein/health.h"
 #include "skein/net.h"
@@ -10,6 +11,13 @@
 /* What the dashboard learns from the parts of a node that this layer does not know. */
 
 struct json_t;
+
+/* admin_figure - a JSON figure of @report, or NULL. It is borrowed until the figure is replaced. */
+struct json_t *admin_figure(const struct node_report *report, enum figure figure);
+/* admin_put_figure, admin_append_figure - set a JSON figure, or add an item to one that is a list.
+ * **Ownership**: they take @value. */
+void admin_put_figure(struct node_report *report, enum figure figure, struct json_t *value);
+void admin_append_figure(struct node_report *report, enum figure figure, struct json_t *value);
 
 /* A request to browse keys, and whose it is. Without a `secret`, the caller has the role admin, and
  * the rules of `user` if that exists. */
@@ -25,9 +33,8 @@ struct admin_browse {
 
 /* Each function gets the `arg` of the options. */
 struct admin_store {
-    /* Appends to the arrays "certificates" and "slow_commands" of this node's report, and may add
-     * "contended_keys". */
-    void (*describe)(void *arg, struct json_t *report);
+    /* Adds the store's figures to this node's report. */
+    void (*describe)(void *arg, struct node_report *report);
     /* These suspend. **Returns** 0; -EACCES; -SKEIN_EREFUSED; an error of a read. */
     int (*browse_keys)(void *arg, struct admin_browse *browse);
     int (*browse_value)(void *arg, struct admin_browse *browse);
@@ -40,17 +47,18 @@ void admin_use_store(struct skein_admin *admin, const struct admin_store *store)
 
 struct tls_watch;
 /* admin_report_certificates - add what expires on the TLS port of @watch, if there is one. */
-void admin_report_certificates(struct json_t *report, const char *port,
+void admin_report_certificates(struct node_report *report, const char *port,
                                const struct tls_watch *watch);
 
 struct slow_command;
 struct txn_contention;
 /* admin_report_slow, admin_report_contended - add these to @report. The commands are the newest
  * first, and @sum is a result of txn_contention_add. */
-void admin_report_slow(struct json_t *report, const struct slow_command *commands, uint32_t count);
-void admin_report_contended(struct json_t *report, const struct txn_contention *sum);
+void admin_report_slow(struct node_report *report, const struct slow_command *commands,
+                       uint32_t count);
+void admin_report_contended(struct node_report *report, const struct txn_contention *sum);
 /* admin_report_activity - add both for a typed service, and nothing for any other. */
-void admin_report_activity(const struct skein_admin *admin, struct json_t *report);
+void admin_report_activity(const struct skein_admin *admin, struct node_report *report);
 /* admin_sum_contended - the result of list-contended-keys for the @entries of all reports.
  * @may_read selects the keys, and may be NULL. */
 struct json_t *admin_sum_contended(const struct json_t *entries,

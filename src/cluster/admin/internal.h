@@ -16,6 +16,7 @@
 #include "peer/call.h"
 #include "net/guard.h"
 #include "net/tls/watch.h"
+#include "peer/reports.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -28,7 +29,6 @@
  */
 
 #define ADMIN_KEEP_ALIVE_NS (5 * SECOND_NS)
-#define ADMIN_NODE_COUNT_MAX (SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX)
 #define ADMIN_WRITE_NS (30 * SECOND_NS)
 #define ADMIN_URL_BYTES 160
 #define ADMIN_CLUSTER_ID_BYTES 33
@@ -74,17 +74,7 @@ struct admin_credentials {
     uint64_t looked_s;       /* when the tokens' expiry was last checked */
 };
 
-struct admin_report {
-    uint32_t node;
-    uint64_t received_ns;
-    json_t *value;
-};
-
 struct admin_peers {
-    struct admin_report reports[ADMIN_NODE_COUNT_MAX]; /* including this node's report */
-    /* The last report sent to all members, without the figures that change constantly. */
-    json_t *told;
-    uint64_t told_ns;
     json_t *news; /* on a data node: the messages that wait for admin_send_news */
     struct skein_list inbox;
     uint32_t inbox_count;
@@ -95,7 +85,7 @@ struct admin_sample {
     uint64_t time_ms;
     int64_t requests_per_second, latency_us[3];
 };
-extern const char *const admin_latency_names[3];
+extern const enum figure admin_latency_figures[3];
 
 struct admin_history {
     struct admin_sample samples[ADMIN_HISTORY_COUNT];
@@ -109,6 +99,7 @@ struct skein_admin {
     struct replica *replica;            /* NULL on a data node */
     struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct peer_node *peer_node;
+    struct reports *reports;
     struct skein_shard *shard;
     uint32_t node, group_count; /* group_count: this node's Raft groups, not counting partitions */
     const char *data_dir;
@@ -304,7 +295,7 @@ bool admin_goes_on(struct admin_call *call);
 void admin_dispatch(struct admin_call *call);
 /* admin_follow_root - the variant of admin_follow for a data node. */
 void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
-/* admin_send_news - send the reports and events that this data node has queued to a member. */
+/* admin_send_news - send the events that this data node has queued to a member. */
 void admin_send_news(struct skein_admin *admin);
 /*
  * admin_ask_all - run @operation, which must be ADMIN_FOR_PEERS, on each of @nodes, at most once.
@@ -333,19 +324,10 @@ void admin_peers_main(void *admin);
 void admin_peers_deinit(struct admin_peers *peers);
 /* admin_broadcast - send {@kind: @value} to the other members. */
 void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
-/* admin_send_report - broadcast @report. If all members use long keep-alive intervals, an unchanged
- * report is repeated only occasionally. */
-void admin_send_report(struct skein_admin *admin, json_t *report);
 /* admin_rebroadcast - take a data node's broadcast, and send it on to the other members. */
 void admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message);
 /* admin_tell_leader - send {@kind: @value} to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
-void admin_keep_report(struct skein_admin *admin, uint32_t node, json_t *report);
-/*
- * admin_report_of - return @node's last report, which is borrowed. Returns NULL if there is none,
- * or if @fresh is set and the report is out of date.
- */
-json_t *admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh);
 
 /* ---- watch.c, report.c, status.c ---- */
 
@@ -357,8 +339,14 @@ struct admin_meter;
 struct admin_meter *admin_meter_open(void);
 /* admin_meter_close - free @meter after its measurement in progress has ended. Suspends. */
 void admin_meter_close(struct admin_meter *meter);
-/* admin_make_report - create this node's report about itself. Suspends. */
-json_t *admin_make_report(struct skein_admin *admin, struct admin_meter *meter);
+/* admin_report - measure this node, and report that to the members. Suspends. */
+void admin_report(struct skein_admin *admin, struct admin_meter *meter);
+/* admin_report_of - @node's last report, or NULL if there is none, or if @fresh is set and it is
+ * out of date. */
+const struct node_report *admin_report_of(const struct skein_admin *admin, uint32_t node,
+                                          bool fresh);
+/* admin_report_timing - how often this node and @node repeat their reports to each other. */
+struct report_timing admin_report_timing(const struct skein_admin *admin, uint32_t node);
 
 /* admin_cluster_id - the id of a member's cluster in hexadecimal. **Returns** @out_id. */
 const char *admin_cluster_id(const struct skein_admin *admin, char out_id[ADMIN_CLUSTER_ID_BYTES]);
@@ -391,13 +379,13 @@ uint64_t admin_disk_stall_ns(const struct skein_admin *admin);
 /* ---- health_access.c ---- */
 
 /* admin_report_access - add to @report whether this node and its cluster require logins. */
-void admin_report_access(struct skein_admin *admin, json_t *report);
+void admin_report_access(struct skein_admin *admin, struct node_report *report);
 void health_judge_access(struct health *health);
 
 /* ---- health_discovery.c ---- */
 
 /* admin_report_discovery - add this node's findings to @report. */
-void admin_report_discovery(struct skein_admin *admin, json_t *report);
+void admin_report_discovery(struct skein_admin *admin, struct node_report *report);
 /* admin_has_discovery - whether this node or another is known to run with --discover. */
 bool admin_has_discovery(const struct skein_admin *admin);
 
@@ -414,7 +402,7 @@ struct skein_setting;
 bool admin_change_suits_cluster(struct admin_call *call, struct skein_setting change);
 /* admin_report_settings - add to @report the settings that this node has applied, and any conflicts
  * with them. */
-void admin_report_settings(struct skein_admin *admin, json_t *report);
+void admin_report_settings(struct skein_admin *admin, struct node_report *report);
 
 /* ---- http.c, http_origin.c, http_stream.c, quic.c ---- */
 
@@ -478,7 +466,7 @@ admin_handler admin_set_logins, admin_grant_role, admin_revoke_grant, admin_crea
 
 /* admin_progress - the node's table of long-running tasks; may be NULL. */
 struct progress_board *admin_progress(const struct skein_admin *admin);
-void admin_report_work(const struct skein_admin *admin, json_t *report);
+void admin_report_work(const struct skein_admin *admin, struct node_report *report);
 json_t *admin_describe_work(const struct health *health);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "base/text/utf8.h"
 #include "base/wire.h"
+#include "cluster/admin/insight.h"
 #include "cluster/admin/operation.h"
 
 /* Whether jansson may be asked what is wrong with a text, which it cannot do at any depth. */
@@ -128,4 +129,61 @@ bool
 admin_is_true(const json_t *object, const char *name)
 {
     return json_is_true(json_object_get(object, name));
+}
+
+/* ---- the figures of reports ---- */
+
+/* The first check limits the depth, to which jansson would recurse on the reader's stack. */
+static void *
+parse_figure(const char *text, size_t bytes)
+{
+    struct skein_json_value checked;
+    if (skein_json_parse(text, bytes, &checked) < 0)
+        return NULL;
+    return json_loadb(text, bytes, JSON_DECODE_ANY, NULL);
+}
+
+static void
+free_figure(void *parsed)
+{
+    json_decref(parsed);
+}
+
+json_t *
+admin_figure(const struct node_report *report, enum figure figure)
+{
+    static const struct figure_parser parser = {parse_figure, free_figure};
+    return report_parsed(report, figure, &parser);
+}
+
+void
+admin_put_figure(struct node_report *report, enum figure figure, json_t *value)
+{
+    struct wire_writer text = {0};
+    if (!value) /* json_pack has refused a text that is not UTF-8 */
+        return;
+    admin_json_put(&text, value);
+    report_put_bytes(report, figure, bytes_borrow(text.data, text.count - strlen("\n")));
+    wire_writer_deinit(&text);
+    json_decref(value);
+}
+
+void
+admin_append_figure(struct node_report *report, enum figure figure, json_t *value)
+{
+    const char *list = report_text(report, figure);
+    struct wire_writer text = {0};
+    if (!value)
+        return;
+    if (strlen(list) > strlen("[]")) {
+        wire_put_raw(&text, list, strlen(list) - strlen("]"));
+        wire_put_u8(&text, ',');
+    } else {
+        wire_put_u8(&text, '[');
+    }
+    admin_json_put(&text, value);
+    text.data[text.count - 1] = ']'; /* instead of the newline */
+    report_put_bytes(report, figure, bytes_borrow(text.data, text.count));
+    wire_writer_deinit(&text);
+    json_decref(value);
 }

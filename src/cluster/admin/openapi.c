@@ -12,15 +12,27 @@
 #define CURSOR_PATTERN "^[0-9a-f]{1,15}(-[0-9a-f]{1,15}){3}$"
 
 #define LATENCY "p50_us:integer? p99_us:integer? p999_us:integer?"
-#define REPORTED                                                                            \
-    "reachable:boolean url:string? requests_per_second:integer? " LATENCY " keys:integer? " \
-    "memory_bytes:integer? memory_total_bytes:integer? disk_free_bytes:integer? "           \
-    "transactions:integer? transactions_per_second:integer? conflicts:integer? "            \
-    "conflicts_per_second:integer? copy_lag_seconds:integer? "                              \
-    "disk_total_bytes:integer? uptime_seconds:integer? version:string? files:string? "      \
-    "certificates:Certificate[]"
 #define MEMBER "node:integer role:string address:string key:string? groups_led:integer "
 #define TOKEN "id:string name:string role:string scopes:string? created:integer expires:integer"
+
+/* A node's schema ends with the figures that the status displays. */
+#define ROW(figure, name, number, section, type, pace, display, ...) \
+    FIELD_##display(" " name ":" TYPE_##type(__VA_ARGS__))
+#define FIELD_HIDDEN(field)
+#define FIELD_SHOWN(field) field
+#define FIELD_KEPT(field) field
+#define TYPE_NUMBER(items) "integer?"
+#define TYPE_FLAG(items) "boolean?"
+#define TYPE_TEXT(items) "string?"
+#define TYPE_JSON(items) items "[]"
+static const char member_fields[] =
+    MEMBER "state:string lag_entries:integer? applied_index:integer? reachable:boolean"
+#include "peer/figure_rows.h"
+    ;
+static const char data_node_fields[] = "node:integer state:string reachable:boolean"
+#include "peer/figure_rows.h"
+    ;
+#undef ROW
 
 /* A field is NAME:TYPE. "?" allows null, and "[]" makes an array. Every field is always present. */
 static const struct {
@@ -60,10 +72,10 @@ static const struct {
      "`transactions` are those across partitions that it has begun, and `conflicts` counts the "
      "attempts that it had to repeat. Its replicas without a vote are at most `copy_lag_seconds` "
      "behind.",
-     MEMBER "state:string lag_entries:integer? applied_index:integer? " REPORTED},
+     member_fields},
     {"DataNode",
      "A node that holds partitions and is not a member. Its figures are the same as for a member.",
-     "node:integer state:string " REPORTED},
+     data_node_fields},
     {"Link", "Two nodes of a cluster with relays. `path` is direct, relayed or down.",
      "from:integer to:integer path:string"},
     {"Certificate",

@@ -30,6 +30,6 @@ admin_handler admin_record_backup_files;
 admin_handler admin_list_fingerprints; /* fingerprints.c */
 
 /* health_history.c: the same for the node's own history. */
-void admin_report_history(struct skein_admin *admin, json_t *report);
+void admin_report_history(struct skein_admin *admin, struct node_report *report);
 
 #endif

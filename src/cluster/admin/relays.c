@@ -44,7 +44,7 @@ admin_open_relay(struct skein_admin *admin, bool is_open)
 /* ---- reports ---- */
 
 void
-admin_report_relays(struct skein_admin *admin, json_t *report)
+admin_report_relays(struct skein_admin *admin, struct node_report *report)
 {
     const struct replica_link *link = link_of(admin->replica, admin->partitions);
     const struct replica_relays *relays = link_relays(link);
@@ -67,8 +67,8 @@ admin_report_relays(struct skein_admin *admin, json_t *report)
                                               replica_place_format(&relays->list[i], text),
                                               "trouble", link_relay_trouble(link, i), "over",
                                               link_relay_is_over_tcp(link, i) ? "tcp" : NULL));
-    json_object_set_new(report, "paths", paths);
-    json_object_set_new(report, "relays", list);
+    admin_put_figure(report, FIGURE_PATHS, paths);
+    admin_put_figure(report, FIGURE_RELAYS, list);
 }
 
 /* Returns the path that @from reports for its link with @to, or NULL. */
@@ -77,7 +77,7 @@ reported_path(const struct health_node *from, const struct health_node *to)
 {
     char name[12];
     snprintf(name, sizeof(name), "%u", to->number);
-    return json_string_value(json_object_get(json_object_get(from->report, "paths"), name));
+    return json_string_value(json_object_get(admin_figure(from->report, FIGURE_PATHS), name));
 }
 
 /* The path between two nodes. NULL if neither reports its paths, or if the two need no link. */
@@ -91,14 +91,14 @@ path_between(const struct health_node *a, const struct health_node *b)
     /* Check that both nodes are up, because a connection outlives a killed node by some seconds. */
     if (path && (a->is_reachable || a->is_loading) && (b->is_reachable || b->is_loading))
         return path;
-    bool tells = json_object_get(a->report, "paths") || json_object_get(b->report, "paths");
+    bool tells = admin_figure(a->report, FIGURE_PATHS) || admin_figure(b->report, FIGURE_PATHS);
     return path || (tells && a->is_member && b->is_member) ? "down" : NULL;
 }
 
 static bool
 lacks_udp(const struct health_node *node)
 {
-    const json_t *relays = json_object_get(node->report, "relays");
+    const json_t *relays = admin_figure(node->report, FIGURE_RELAYS);
     bool uses_tcp = false;
     for (size_t i = 0; i < json_array_size(relays); i++) {
         const json_t *relay = admin_json_at(relays, i);
@@ -164,7 +164,7 @@ admin_explain_attempts(struct skein_admin *admin, uint32_t node, char out[ADMIN_
 static void
 judge_registrations(struct health *health, const struct health_node *node)
 {
-    const json_t *relays = json_object_get(node->report, "relays");
+    const json_t *relays = admin_figure(node->report, FIGURE_RELAYS);
     struct health_problem problem = {
         PROBLEM_RELAY_DOWN, node->number,
         "start the relay, and check --relay and that UDP or TCP reaches it"};
@@ -189,10 +189,10 @@ health_judge_relays(struct health *health)
     }
     for (uint32_t i = 0; i < health->node_count; i++) {
         const struct health_node *node = &health->nodes[i];
-        if (admin_integer(node->report, "uptime_seconds") < REGISTER_SECONDS)
+        if (report_number(node->report, FIGURE_UPTIME_SECONDS) < REGISTER_SECONDS)
             continue;
         judge_registrations(health, node);
-        if (user && !json_object_get(node->report, "relays"))
+        if (user && !admin_figure(node->report, FIGURE_RELAYS))
             health_add(health,
                        (struct health_problem){PROBLEM_RELAY_DOWN, node->number,
                                                "restart it with this version and --relay"},

@@ -11,7 +11,7 @@
 /* admin_open_relay - if this node is a relay, start or stop admitting keys that have a role. */
 void admin_open_relay(struct skein_admin *admin, bool is_open);
 /* admin_report_relays - add this node's paths to the others, and its troubles with relays. */
-void admin_report_relays(struct skein_admin *admin, json_t *report);
+void admin_report_relays(struct skein_admin *admin, struct node_report *report);
 /* admin_describe_links - the links between the nodes that have relays, for get-cluster. */
 json_t *admin_describe_links(struct health *health);
 /* admin_describe_nodes_without_udp - the numbers of the nodes that reach relays only by TCP. */

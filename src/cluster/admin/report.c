@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Builds the report that each node sends to the others every second, so that any node can show the
- * state of all nodes.
+ * Measures the section REPORT_STATUS of this node's report (peer/figure_rows.h), and offers it to
+ * the members, so that each of them can show the state of all nodes.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +14,7 @@
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
 #include "cluster/admin/health/health.h"
+#include "cluster/partition/timeouts.h"
 #include "core/io/space.h"
 #include "core/io/work.h"
 #include "core/process/headroom.h"
@@ -43,7 +44,10 @@
 #define SIMULATED_BYTES (64 << 20)
 #define MEASURE_NS (200 * MS_NS)
 
-const char *const admin_latency_names[3] = {"p50_us", "p99_us", "p999_us"};
+_Static_assert(REPORTS_NODE_COUNT_MAX > SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX,
+               "every node's report has a place");
+
+const enum figure admin_latency_figures[3] = {FIGURE_P50_US, FIGURE_P99_US, FIGURE_P999_US};
 
 static _Thread_local const struct admin_resources *fixed_resources;
 
@@ -102,7 +106,8 @@ quantile_us(const uint64_t below[LIMIT_COUNT], uint64_t count, double quantile)
 /* Adds the latency percentiles since the last report. The histograms are cumulative, so the
  * previous reading is subtracted. */
 static void
-add_latencies(json_t *report, struct admin_meter *meter, const struct skein_admin_usage *usage)
+add_latencies(struct node_report *report, struct admin_meter *meter,
+              const struct skein_admin_usage *usage)
 {
     const double quantiles[] = {0.5, 0.99, 0.999};
     uint64_t count = 0, recent[LIMIT_COUNT];
@@ -121,14 +126,13 @@ add_latencies(json_t *report, struct admin_meter *meter, const struct skein_admi
         meter->below[i] = below[i];
     }
     for (size_t q = 0; q < BASE_COUNT_OF(quantiles) && count > meter->latency_count; q++)
-        json_object_set_new(
-            report, admin_latency_names[q],
-            json_integer(quantile_us(recent, count - meter->latency_count, quantiles[q])));
+        report_put_number(report, admin_latency_figures[q],
+                          quantile_us(recent, count - meter->latency_count, quantiles[q]));
     meter->latency_count = count;
 }
 
 static void
-add_usage(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
+add_usage(struct node_report *report, struct skein_admin *admin, struct admin_meter *meter)
 {
     struct skein_admin_usage usage = {.key_count = -1};
     uint64_t now_ns = skein_now_ns();
@@ -142,11 +146,10 @@ add_usage(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
                (double)(now_ns - meter->read_ns);
     meter->read_ns = now_ns;
     meter->request_count = usage.request_count;
-    json_object_set_new(report, "requests_per_second", json_integer((json_int_t)(rate + 0.5)));
-    json_object_set_new(report, "keys", admin_json_count(usage.key_count));
+    report_put_number(report, FIGURE_REQUESTS_PER_SECOND, (int64_t)(rate + 0.5));
+    report_put_number(report, FIGURE_KEYS, usage.key_count);
     if (usage.warning)
-        json_array_append_new(json_object_get(report, "troubles"),
-                              admin_json_format("%s", usage.warning));
+        admin_append_figure(report, FIGURE_TROUBLES, admin_json_format("%s", usage.warning));
     add_latencies(report, meter, &usage);
 }
 
@@ -324,28 +327,21 @@ silent_members(struct skein_admin *admin)
 }
 
 static void
-add_connections(json_t *report, struct skein_admin *admin)
+add_connections(struct node_report *report, struct skein_admin *admin)
 {
     struct node_list nodes;
-    json_t *undialable = json_array();
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++)
         if (partition_cannot_dial(admin->partitions, node_list_at(&nodes, i)))
-            json_array_append_new(undialable, json_integer(node_list_at(&nodes, i)));
-    if (json_array_size(undialable))
-        json_object_set(report, "undialable", undialable);
-    json_decref(undialable);
-    if (partition_shard_map(admin->partitions))
-        json_object_set_new(report, "partitioned", json_true());
-    const char *zone = partition_shard_options(admin->partitions)->self.zone;
-    if (zone[0])
-        json_object_set_new(report, "zone", admin_json_format("%s", zone));
+            admin_append_figure(report, FIGURE_UNDIALABLE, json_integer(node_list_at(&nodes, i)));
+    report_put_flag(report, FIGURE_PARTITIONED, partition_shard_map(admin->partitions) != NULL);
+    report_put_text(report, FIGURE_ZONE, partition_shard_options(admin->partitions)->self.zone);
 }
 
 /* Adds this node's own problems to its report. The lack of a leader is left out, because it is a
  * problem of the whole cluster. */
 static void
-add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *meter)
+add_troubles(struct node_report *report, struct skein_admin *admin, struct admin_meter *meter)
 {
     json_t *checks = json_array(), *texts = json_array();
     admin_health_cheaply(admin, &meter->next_walk_ns, checks);
@@ -355,9 +351,9 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
         const char *name = admin_text(check, "name");
         if (admin_is_true(check, "ok") || strcmp(name, "leader") == 0)
             continue;
-        json_object_set_new(report, "unready", json_true());
+        report_put_flag(report, FIGURE_UNREADY, true);
         if (strcmp(name, "disk") == 0 && stall_seconds > 0)
-            json_object_set_new(report, "disk_stall_seconds", json_integer(stall_seconds));
+            report_put_number(report, FIGURE_DISK_STALL_SECONDS, stall_seconds);
         else
             json_array_append(texts, json_object_get(check, "detail"));
     }
@@ -378,15 +374,14 @@ add_troubles(json_t *report, struct skein_admin *admin, struct admin_meter *mete
         json_array_append_new(
             texts, json_string("a table has a damaged value, and waits for a peer's data"));
     admin_judge_credentials(admin, texts);
-    json_object_set_new(report, "troubles", texts);
+    admin_put_figure(report, FIGURE_TROUBLES, texts);
     uint64_t missing_bytes = admin->replica ? replica_snapshot_shortfall(admin->replica) : 0;
     if (missing_bytes > 0)
-        json_object_set_new(report, "snapshot_missing_mib",
-                            json_integer((json_int_t)(missing_bytes >> 20) + 1));
+        report_put_number(report, FIGURE_SNAPSHOT_MISSING_MIB, (int64_t)(missing_bytes >> 20) + 1);
 }
 
 static void
-add_service_problems(json_t *report, const struct adapter *machine)
+add_service_problems(struct node_report *report, const struct adapter *machine)
 {
     struct adapter_problem problems[ADAPTER_PROBLEM_COUNT_MAX];
     size_t count = machine ? adapter_problems(machine, problems) : 0;
@@ -396,11 +391,11 @@ add_service_problems(json_t *report, const struct adapter *machine)
     for (size_t i = 0; i < count; i++)
         json_array_append_new(list, json_pack("{s:s,s:s,s:s}", "code", problems[i].code, "message",
                                               problems[i].message, "fix", problems[i].fix));
-    json_object_set_new(report, "service_problems", list);
+    admin_put_figure(report, FIGURE_SERVICE_PROBLEMS, list);
 }
 
 static void
-add_sync_speed(json_t *report, const struct skein_admin *admin)
+add_sync_speed(struct node_report *report, const struct skein_admin *admin)
 {
     struct sync_speed speed = {0};
     if (admin->replica)
@@ -408,13 +403,12 @@ add_sync_speed(json_t *report, const struct skein_admin *admin)
     if (admin->partitions)
         speed = sync_speed_slower(speed, partition_disk_state(admin->partitions).sync);
     if (speed.median_us)
-        json_object_set_new(report, "sync_us", json_integer(speed.median_us));
-    if (speed.is_slow)
-        json_object_set_new(report, "sync_is_slow", json_true());
+        report_put_number(report, FIGURE_SYNC_US, speed.median_us);
+    report_put_flag(report, FIGURE_SYNC_IS_SLOW, speed.is_slow);
 }
 
 static void
-add_unreliability(json_t *report, const struct skein_admin *admin)
+add_unreliability(struct node_report *report, const struct skein_admin *admin)
 {
     const struct peer_table *table = NULL;
     if (admin->replica)
@@ -422,76 +416,83 @@ add_unreliability(json_t *report, const struct skein_admin *admin)
     else if (admin->partitions)
         table = link_peer_table(partition_shard_options(admin->partitions)->link);
     uint64_t until_ns = peer_table_declines_until_ns(table), now_ns = skein_now_ns();
-    if (peer_table_has_just_declined(table))
-        json_object_set_new(report, "is_unreliable", json_true());
+    report_put_flag(report, FIGURE_IS_UNRELIABLE, peer_table_has_just_declined(table));
     if (now_ns < until_ns)
-        json_object_set_new(report, "unreliable_seconds",
-                            json_integer((json_int_t)((until_ns - now_ns) / SECOND_NS) + 1));
+        report_put_number(report, FIGURE_UNRELIABLE_SECONDS,
+                          (int64_t)((until_ns - now_ns) / SECOND_NS) + 1);
 }
 
 static void
-add_waste(json_t *report, const struct skein_admin *admin)
+add_waste(struct node_report *report, const struct skein_admin *admin)
 {
     const struct account *account =
         admin->partitions ? partition_shard_options(admin->partitions)->replica.account : NULL;
     uint64_t bytes = account_disk(account).items[ACCOUNT_WASTED];
     if (bytes > 0)
-        json_object_set_new(report, "wasted_mib", json_integer((json_int_t)(bytes >> 20)));
+        report_put_number(report, FIGURE_WASTED_MIB, (int64_t)(bytes >> 20));
 }
 
 static void
-add_memory_limit(json_t *report)
+add_memory_limit(struct node_report *report)
 {
     uint64_t limit_bytes = fixed_resources ? 0 : headroom_limits().limit_bytes;
     if (limit_bytes && headroom_available(MEMORY_FOR_SNAPSHOT) <= 0)
-        json_object_set_new(report, "reached_limit_mib",
-                            json_integer((json_int_t)(limit_bytes >> 20)));
+        report_put_number(report, FIGURE_REACHED_LIMIT_MIB, (int64_t)(limit_bytes >> 20));
 }
 
-json_t *
-admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
+static void
+add_resources(struct node_report *report, const struct skein_admin *admin,
+              const struct admin_meter *meter)
 {
-    struct admin_resources *resources = &meter->resources;
+    const struct admin_resources *resources = &meter->resources;
+    report_put_number(report, FIGURE_MEMORY_BYTES, resources->memory_bytes);
+    report_put_number(report, FIGURE_MEMORY_TOTAL_BYTES, resources->memory_total_bytes);
+    report_put_number(report, FIGURE_DISK_FREE_BYTES, resources->disk_free_bytes);
+    report_put_number(report, FIGURE_DISK_TOTAL_BYTES, resources->disk_total_bytes);
+    add_sync_speed(report, admin);
+    add_memory_limit(report);
+    add_waste(report, admin);
+    if (meter->is_fragmented)
+        admin_put_figure(report, FIGURE_FRAGMENTED,
+                         json_pack("{s:I,s:I}", "resident_mib",
+                                   (json_int_t)(resources->anonymous_bytes >> 20), "used_mib",
+                                   (json_int_t)(resources->table_bytes >> 20)));
+    if (meter->replaced_bytes > 0)
+        report_put_number(report, FIGURE_REPLACED_BYTES, meter->replaced_bytes);
+    if (meter->storage_risk)
+        admin_put_figure(report, FIGURE_STORAGE_RISK,
+                         json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",
+                                   meter->storage_risk->fix));
+}
+
+/* A new figure is measured here, or in one of the functions that this calls. */
+static void
+measure(struct skein_admin *admin, struct admin_meter *meter, struct node_report *report)
+{
     struct replica_status status = {.phase = REPLICA_RUNNING};
     update_resources(admin, meter);
     if (admin->replica)
         replica_status(admin->replica, &status);
-    json_t *report = json_pack(
-        "{s:s,s:s,s:I,s:I,s:o,s:o,s:o,s:o,s:o,s:o}", "url", admin->public_url, "phase",
-        replica_phase_name(status.phase), "applied_index", (json_int_t)status.raft.applied,
-        "uptime_seconds", (json_int_t)((skein_now_ns() - meter->opened_ns) / SECOND_NS),
-        "memory_bytes", admin_json_count(resources->memory_bytes), "memory_total_bytes",
-        admin_json_count(resources->memory_total_bytes), "disk_free_bytes",
-        admin_json_count(resources->disk_free_bytes), "disk_total_bytes",
-        admin_json_count(resources->disk_total_bytes), "lag", lag_of_followers(admin), "silent",
-        silent_members(admin));
+    report_put_text(report, FIGURE_URL, admin->public_url);
+    report_put_text(report, FIGURE_VERSION, skein_version());
+    report_put_text(report, FIGURE_FILES, admin->insight.files);
+    report_put_text(report, FIGURE_PHASE, replica_phase_name(status.phase));
+    report_put_number(report, FIGURE_APPLIED_INDEX, (int64_t)status.raft.applied);
+    report_put_number(report, FIGURE_UPTIME_SECONDS,
+                      (int64_t)((skein_now_ns() - meter->opened_ns) / SECOND_NS));
+    admin_put_figure(report, FIGURE_LAG, lag_of_followers(admin));
+    admin_put_figure(report, FIGURE_SILENT, silent_members(admin));
     add_troubles(report, admin, meter);
-    add_sync_speed(report, admin);
+    add_resources(report, admin, meter);
     add_unreliability(report, admin);
-    add_memory_limit(report);
-    add_waste(report, admin);
-    if (meter->is_fragmented)
-        json_object_set_new(report, "fragmented",
-                            json_pack("{s:I,s:I}", "resident_mib",
-                                      (json_int_t)(resources->anonymous_bytes >> 20), "used_mib",
-                                      (json_int_t)(resources->table_bytes >> 20)));
-    if (meter->replaced_bytes > 0)
-        json_object_set_new(report, "replaced_bytes", json_integer(meter->replaced_bytes));
-    if (meter->storage_risk)
-        json_object_set_new(report, "storage_risk",
-                            json_pack("{s:s,s:s}", "message", meter->storage_risk->message, "fix",
-                                      meter->storage_risk->fix));
     admin_report_work(admin, report);
     health_report_joining(admin, report);
     if (admin->partitions)
         partition_measure_copies(admin->partitions, &admin->gauges.copies);
     if (admin->gauges.copies.exist)
-        json_object_set_new(report, "copy_lag_seconds",
-                            json_integer(health_copy_lag_seconds(&admin->gauges)));
-    json_object_set_new(report, "anonymous",
-                        json_string(skein_role_name(admin_anonymous_role_without_rules(admin))));
-    json_object_update_new(report, json_pack("{s:s,s:[],s:[]}", "version", skein_version(),
-                                             "certificates", "slow_commands"));
+        report_put_number(report, FIGURE_COPY_LAG_SECONDS, health_copy_lag_seconds(&admin->gauges));
+    report_put_text(report, FIGURE_ANONYMOUS,
+                    skein_role_name(admin_anonymous_role_without_rules(admin)));
     add_usage(report, admin, meter);
     if (admin->insight.store)
         admin->insight.store->describe(admin->options.arg, report);
@@ -500,8 +501,6 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
         admin_report_certificates(report, "client", admin->insight.service.client_tls);
     admin_report_certificates(report, "http", &admin->credentials.tls);
     add_service_problems(report, admin->insight.service.machine);
-    if (admin->insight.files)
-        json_object_set_new(report, "files", admin_json_format("%s", admin->insight.files));
     admin_report_access(admin, report);
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);
@@ -510,6 +509,57 @@ admin_make_report(struct skein_admin *admin, struct admin_meter *meter)
     admin_report_crashes(admin, report);
     if (admin->partitions)
         add_connections(report, admin);
-    json_object_set_new(report, "wall_ms", json_integer((json_int_t)(skein_wall_ns() / MS_NS)));
-    return report;
+    /* The clock comes last, because the steps above may suspend. */
+    report_put_number(report, FIGURE_WALL_MS, (int64_t)(skein_wall_ns() / MS_NS));
+}
+
+/* ---- exchanging reports ---- */
+
+struct report_timing
+admin_report_timing(const struct skein_admin *admin, uint32_t node)
+{
+    return (struct report_timing){node_timeouts(admin->replica, admin->partitions),
+                                  admin->replica ? replica_keep_alive_ns(admin->replica, node) : 0};
+}
+
+/* A data node passes its clients' calls to a member, so it needs no reports itself. */
+static void
+list_readers(const struct skein_admin *admin, struct node_list *out_members)
+{
+    const struct partition_map *map =
+        admin->replica ? NULL : partition_shard_map(admin->partitions);
+    node_list_add_cluster(out_members, admin->replica, NULL, 0);
+    for (uint32_t i = 0; map && i < map->node_count; i++)
+        if ((map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ==
+            PARTITION_NODE_ROOT)
+            node_list_add(out_members, map->nodes[i].peer.node);
+}
+
+void
+admin_report(struct skein_admin *admin, struct admin_meter *meter)
+{
+    struct node_report report = {0};
+    struct node_list members = {0};
+    measure(admin, meter, &report);
+    (void)reports_publish(admin->reports, REPORT_STATUS, &report);
+    report_deinit(&report);
+    list_readers(admin, &members);
+    for (uint32_t i = 0; i < members.count; i++) {
+        uint32_t node = node_list_at(&members, i);
+        reports_offer(admin->reports, REPORT_STATUS, node, admin_report_timing(admin, node));
+    }
+}
+
+/* A quiet member's report is valid for long, but only while the member is heard from, because it
+ * would then have reported any change. */
+const struct node_report *
+admin_report_of(const struct skein_admin *admin, uint32_t node, bool fresh)
+{
+    if (!fresh)
+        return reports_last(admin->reports, REPORT_STATUS, node);
+    uint64_t age_ns = reports_age_ns(admin->reports, REPORT_STATUS, node);
+    if (admin->replica && age_ns > detector_silent_ns(admin->replica, node) &&
+        !detector_hears(admin->replica, node))
+        return NULL;
+    return reports_current(admin->reports, REPORT_STATUS, node);
 }

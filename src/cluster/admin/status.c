@@ -33,39 +33,35 @@ admin_describe_member(const struct admin_subject *subject, const struct replica_
         "groups_led", led);
 }
 
-/* Adds the fields that @node reports about itself. @report is its current report, or NULL. */
-static void
-add_reported(const struct skein_admin *admin, json_t *described, uint32_t node,
-             const json_t *report)
+static json_t *
+describe_figure(const struct node_report *report, enum figure figure)
 {
-    static const char *const figures[] = {"requests_per_second",
-                                          "p50_us",
-                                          "p99_us",
-                                          "p999_us",
-                                          "keys",
-                                          "memory_bytes",
-                                          "memory_total_bytes",
-                                          "disk_free_bytes",
-                                          "disk_total_bytes",
-                                          "uptime_seconds",
-                                          "copy_lag_seconds",
-                                          "transactions",
-                                          "transactions_per_second",
-                                          "conflicts",
-                                          "conflicts_per_second"};
-    const json_t *last = admin_report_of(admin, node, false);
-    const char *url = admin_text(last, "url"), *version = admin_text(last, "version");
-    json_t *certificates = json_object_get(last, "certificates");
-    json_object_update_new(
-        described,
-        json_pack("{s:s?,s:s?,s:o}", "url", url[0] ? url : NULL, "version",
-                  version[0] ? version : NULL, "certificates",
-                  json_is_array(certificates) ? json_incref(certificates) : json_array()));
-    const char *files = admin_text(last, "files");
-    json_object_set_new(described, "files", files[0] ? json_string(files) : json_null());
-    for (size_t i = 0; i < BASE_COUNT_OF(figures); i++)
-        json_object_set_new(described, figures[i],
-                            admin_json_count(admin_integer_or(report, figures[i], -1)));
+    switch (figure_rows[figure].type) {
+    case FIGURE_TYPE_NUMBER:
+        return admin_json_count(report_number_or(report, figure, -1));
+    case FIGURE_TYPE_FLAG:
+        return report ? json_boolean(report_has(report, figure)) : json_null();
+    case FIGURE_TYPE_TEXT:
+        return report_has(report, figure) ? json_string(report_text(report, figure)) : json_null();
+    case FIGURE_TYPE_JSON:
+        break;
+    }
+    json_t *list = admin_figure(report, figure);
+    return json_is_array(list) ? json_incref(list) : json_array();
+}
+
+/* Adds the figures that @node reports about itself (peer/figure_rows.h). */
+static void
+add_reported(const struct skein_admin *admin, json_t *described, const struct health_node *node)
+{
+    const struct node_report *last = admin_report_of(admin, node->number, false);
+    for (enum figure figure = 0; figure < FIGURE_COUNT; figure++) {
+        const struct figure_row *row = &figure_rows[figure];
+        if (row->display == FIGURE_DISPLAY_SHOWN)
+            json_object_set_new(described, row->name, describe_figure(node->report, figure));
+        else if (row->display == FIGURE_DISPLAY_KEPT)
+            json_object_set_new(described, row->name, describe_figure(last, figure));
+    }
 }
 
 /* The state of a node that does not answer, or NULL. */
@@ -80,7 +76,7 @@ absence_of(const struct health_node *node)
 static const char *
 state_of(const struct health_node *node, const struct replica_member *member, bool leads)
 {
-    const char *phase = admin_text(node->report, "phase");
+    const char *phase = report_text(node->report, FIGURE_PHASE);
     if (absence_of(node))
         return absence_of(node);
     if (leads)
@@ -124,8 +120,8 @@ describe_members(const struct health *health)
                       state_of(node, member, admin_integer(described, "groups_led") > 0),
                       "reachable", node->is_reachable, "lag_entries",
                       admin_json_count(lag_of(health, node->number)), "applied_index",
-                      admin_json_count(admin_integer_or(node->report, "applied_index", -1))));
-        add_reported(health->admin, described, node->number, node->report);
+                      admin_json_count(report_number_or(node->report, FIGURE_APPLIED_INDEX, -1))));
+        add_reported(health->admin, described, node);
         json_array_append_new(list, described);
     }
     return list;
@@ -139,7 +135,7 @@ describe_data_nodes(const struct health *health)
         const struct health_node *node = &health->nodes[i];
         json_t *described =
             json_pack("{s:i,s:b}", "node", (int)node->number, "reachable", node->is_reachable);
-        add_reported(health->admin, described, node->number, node->report);
+        add_reported(health->admin, described, node);
         json_object_set_new(described, "state",
                             json_string(absence_of(node) ? absence_of(node) : "data"));
         json_array_append_new(list, described);
@@ -167,13 +163,11 @@ static struct admin_sample
 sample_now(struct skein_admin *admin)
 {
     struct admin_sample sample = {.time_ms = skein_wall_ns() / MS_NS, .latency_us = {-1, -1, -1}};
-    for (size_t i = 0; i < BASE_COUNT_OF(admin->peers.reports); i++) {
-        if (!admin->peers.reports[i].value)
-            continue;
-        const json_t *report = admin_report_of(admin, admin->peers.reports[i].node, true);
-        sample.requests_per_second += admin_integer(report, "requests_per_second");
+    for (uint32_t i = 0, node; (node = reports_node_at(admin->reports, i)); i++) {
+        const struct node_report *report = admin_report_of(admin, node, true);
+        sample.requests_per_second += report_number(report, FIGURE_REQUESTS_PER_SECOND);
         for (size_t q = 0; q < BASE_COUNT_OF(sample.latency_us); q++) {
-            int64_t latency_us = admin_integer_or(report, admin_latency_names[q], -1);
+            int64_t latency_us = report_number_or(report, admin_latency_figures[q], -1);
             if (latency_us > sample.latency_us[q])
                 sample.latency_us[q] = latency_us;
         }
@@ -186,7 +180,7 @@ with_sample(json_t *object, const struct admin_sample *sample)
 {
     json_object_set_new(object, "requests_per_second", json_integer(sample->requests_per_second));
     for (size_t q = 0; q < BASE_COUNT_OF(sample->latency_us); q++)
-        json_object_set_new(object, admin_latency_names[q],
+        json_object_set_new(object, figure_rows[admin_latency_figures[q]].name,
                             admin_json_count(sample->latency_us[q]));
     return object;
 }

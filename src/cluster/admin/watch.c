@@ -269,11 +269,8 @@ admin_watch_main(void *arg)
         admin_watch_config(admin);
         if (admin->replica)
             (void)roles_keep(admin->replica, false, skein_deadline_in(LOOK_NS));
-        json_t *report = admin_make_report(admin, meter);
-        admin_send_report(admin, report);
-        admin_announce_crashes(admin, &watch.crashes, report);
-        admin_keep_report(admin, admin->node, report);
-        json_decref(report);
+        admin_report(admin, meter);
+        admin_announce_crashes(admin, &watch.crashes);
         health_gauges_tick(admin);
         health_log_own_wait(admin, &warning_ns);
         admin_history_add(admin);

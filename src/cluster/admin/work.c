@@ -29,7 +29,7 @@ describe_task(uint32_t node, const struct progress_figures *task)
 }
 
 void
-admin_report_work(const struct skein_admin *admin, json_t *report)
+admin_report_work(const struct skein_admin *admin, struct node_report *report)
 {
     /* By kind, so that a thousand partitions which wait for a snapshot do not hide a backup. */
     for (unsigned kind = 0; kind < PROGRESS_KIND_COUNT; kind++) {
@@ -39,10 +39,7 @@ admin_report_work(const struct skein_admin *admin, json_t *report)
         for (size_t i = 0; i < count; i++) {
             if (tasks[i].elapsed_ns < SHOWN_AFTER_NS)
                 continue;
-            if (!json_object_get(report, "work"))
-                json_object_set_new(report, "work", json_array());
-            json_array_append_new(json_object_get(report, "work"),
-                                  describe_task(admin->node, &tasks[i]));
+            admin_append_figure(report, FIGURE_WORK, describe_task(admin->node, &tasks[i]));
         }
     }
 }
@@ -57,7 +54,7 @@ admin_describe_work(const struct health *health)
         if (replica_peer_loading(health->admin->replica, node->number, &task))
             json_array_append_new(list, describe_task(node->number, &task));
         else
-            json_array_extend(list, json_object_get(node->report, "work"));
+            json_array_extend(list, admin_figure(node->report, FIGURE_WORK));
     }
     return list;
 }

@@ -31,7 +31,6 @@ struct sighting {
     uint64_t since_ns, polled_ns; /* when counting began, and the last poll (0 if none) */
     uint64_t silent_ns;           /* detector_silent_ns at the last verdict */
     /* The partition controller owns the remaining fields. */
-    uint64_t room_bytes;
     uint8_t rank;    /* from the node's --priority; 0 if the node has not reported it */
     bool is_refused; /* its last poll came from a release that is too old */
     bool counted;    /* the map has been rebalanced since the node came up */

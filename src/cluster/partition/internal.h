@@ -192,6 +192,7 @@ struct partition_host {
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
     bool owner_recorded; /* the owner record has been written (cluster/partition/replica/owner.h) */
+    uint64_t next_offer_ns; /* shortage.c */
     struct node_admission admission;
     struct stop_watch stops;
     atomic_bool has_lost_files; /* the data directory was deleted under the running node */
@@ -363,11 +364,17 @@ uint64_t measure_bytes(const struct partition_host *host, struct replica *replic
 /* measure_disk_room - the disk space that new replicas may still take on this node. */
 uint64_t measure_disk_room(const struct partition_host *host);
 /*
- * measure_put_report - append the measurements of the partitions that this node leads, and return
- * the node's available space. Runs on shard 0, and suspends.
+ * measure_put_partitions - append the measurements of the partitions that this node leads, and
+ * publish the node's available space. It suspends. This and the next three run on shard 0.
  */
-struct partition_room measure_put_report(struct partition_host *host, bool is_poll,
-                                         struct wire_writer *out);
+void measure_put_partitions(struct partition_host *host, bool is_poll, struct wire_writer *out);
+/* measure_put_space, measure_take_space - write or read that space. @previous_first is the result
+ * of previous_space_get_first. **Returns** false if @in is malformed. */
+void measure_put_space(struct partition_host *host, struct wire_writer *out);
+bool measure_take_space(struct partition_host *host, uint32_t from, uint64_t previous_first,
+                        struct wire_reader *in);
+/* measure_room_of - the available space that @node has last reported. */
+struct partition_room measure_room_of(struct partition_host *host, uint32_t node);
 /*
  * measure_ask - ask the nodes for their partitions' measurements and their available space.
  * Suspends. **Ownership**: partition_load_deinit.

@@ -88,11 +88,6 @@ struct partition_hooks {
     /* This shard has a newer map. It must not suspend, and may be NULL. */
     void (*on_map)(void *owner, struct partition_shard *shard);
     /*
-     * Called on shard 0 when a message from partition_note arrives. It must not suspend, and may be
-     * NULL.
-     */
-    void (*on_note)(void *owner, uint32_t from, struct bytes note);
-    /*
      * If is_long_read returns true for a read, read_long answers that read, in a fiber that is
      * cancelled if the replica closes. Both may be NULL.
      */
@@ -233,10 +228,10 @@ bool partition_lacks_leader(struct partition_shard *shard, uint32_t id);
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
 
-/* partition_note - send @first + @rest to shard 0 of @node, which may be this one. Notes of one
- * shard arrive in order, or not at all. It does not suspend. */
-void partition_note(struct partition_shard *shard, uint32_t node, struct bytes first,
-                    struct bytes rest);
+/* partition_offer_shortage - offer what this node has published with shortage_publish to the map's
+ * nodes that have none of @excluded_flags. Call it on shard 0 after each measurement. */
+void partition_offer_shortage(struct partition_shard *shard, unsigned excluded_flags,
+                              bool has_changed);
 
 /* ---- calls (call.c) ---- */
 
@@ -403,8 +398,6 @@ int partition_api_watch_shortage(struct skein_partitions *node, uint32_t number,
                                  char out_why[512]) SKEIN_MUST_CHECK;
 /* partition_api_unwatch_shortage - call it before the replicas stop. Suspends. */
 void partition_api_unwatch_shortage(struct skein_partitions *node);
-/* partition_api_take_note - the partition_hooks.on_note callback, for the handle @node. */
-void partition_api_take_note(void *node, uint32_t from, struct bytes note);
 /* partition_api_is_short - whether the write @command for @key must add no data. */
 bool partition_api_is_short(struct skein_partitions *node, struct bytes key, struct bytes command);
 /* partition_api_admit - decide whether the write @command may be logged. It suspends only in a

@@ -6,6 +6,7 @@
 #include "peer/table/entry.h"
 #include "skein/call.h"
 #include "peer/call.h"
+#include "peer/reports.h"
 #include "skein/shard.h"
 
 static struct peer_shard *
@@ -40,6 +41,7 @@ peer_node_open(struct replica_link *link, uint32_t number)
     link->node = node;
     (void)add_shard(node);
     peer_calls_open(node);
+    node->reports = reports_open(node);
 }
 
 void
@@ -53,6 +55,7 @@ peer_node_close(struct peer_node *node)
 {
     peer_calls_close(node);
     peer_table_close(node->table);
+    reports_close(node->reports);
     remove_shard(node->shards[node->home]);
     for (unsigned i = 0; i < node->shard_count; i++)
         skein_assert(!node->shards[i]);

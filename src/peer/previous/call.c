@@ -29,6 +29,7 @@
 #include "base/mem.h"
 #include "peer/call/internal.h"
 #include "peer/previous_call.h"
+#include "peer/previous_report.h"
 #include "skein/error.h"
 #include "skein/trace.h"
 
@@ -360,6 +361,8 @@ previous_call_take(struct peer_node *self, const struct peer_head *head, struct 
         return take_partition_call(self, head, body);
     if (head->type == MESH_REPLY)
         take_partition_reply(self, head, body);
+    if (head->type == MESH_NOTE && body.data[0] != FRAME_TAG)
+        previous_report_take_note(self->reports, head->from, body);
     if (head->type != MESH_NOTE || body.data[0] != FRAME_TAG || body.count < FRAME_HEAD_BYTES)
         return false;
     take_frame(self, head->from, body);

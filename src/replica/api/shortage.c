@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "peer/conn/link_relay.h"
 #include "replica/api/shortage.h"
 
 #include <stdio.h>
@@ -19,9 +20,6 @@
 #include "skein/shard.h"
 #include "table/api.h"
 #include "table/compactor.h"
-
-/* Peers get these bits, which mean the same as the store's. */
-enum shortage_bit { SHORT_OF_MEMORY = 1, SHORT_OF_DISK = 2 };
 
 #define LOOK_NS (100 * MS_NS)
 /* A follower sees writes only as they are applied, so it looks often while little is left. */
@@ -199,24 +197,32 @@ note_change(struct shortage *shortage, uint8_t own)
         obs_log(OBS_INFO, "service", "there is room for writes again", NULL);
 }
 
+/* The program reports its room itself, if it has a limit (skein_node_exchange_room). */
+static void
+exchange(struct shortage *shortage)
+{
+    struct reports *reports = shortage->options.reports;
+    struct replica *root = shortage->options.root;
+    const struct shortage_report own = {shortage->own, shortage_published(reports).room_bytes};
+    bool has_changed = shortage_publish(reports, own);
+    if (has_changed && root)
+        replica_offer_shortage(root);
+    shortage->in_root = root && shortage_worst(reports, replica_is_live_voter, root).reasons != 0;
+    if (shortage->options.on_look)
+        shortage->options.on_look(shortage, has_changed);
+}
+
 /* **Returns** when to look again. */
 static uint64_t
 look(struct shortage *shortage)
 {
-    struct replica *root = shortage->options.root;
     uint64_t spare_bytes, now_ns = skein_now_ns();
     /* A shortage ends only with room for some writes, so that it does not come and go with each. */
     uint8_t own =
         measure(&shortage->options, shortage->own ? 2 * STEP_BYTES : STEP_BYTES, &spare_bytes);
-    bool has_changed = own != shortage->own;
-    if (has_changed)
+    if (own != shortage->own)
         note_change(shortage, own);
-    if (root) {
-        replica_report_shortage(root, own);
-        shortage->in_root = replica_peer_shortage(root, &(uint32_t){0}) != 0;
-    }
-    if (shortage->options.on_look)
-        shortage->options.on_look(shortage, has_changed);
+    exchange(shortage);
     if (own && now_ns >= shortage->next_relief_ns)
         relieve(shortage);
     if (spare_bytes != shortage->seen_bytes)
@@ -240,6 +246,8 @@ shortage_start(struct shortage *shortage, const struct shortage_options *options
 {
     skein_assert(!shortage->is_started);
     shortage->options = *options;
+    if (options->root)
+        shortage->options.reports = reports_of(replica_link_of(options->root));
     shortage->is_started = true;
     skein_scope_init(&shortage->scope);
     skein_waitq_init(&shortage->tried);

@@ -2,12 +2,13 @@
 #ifndef REPLICA_API_SHORTAGE_H
 #define REPLICA_API_SHORTAGE_H
 
+#include "peer/shortage.h"
 #include "replica/api/adapter.h"
 
 /*
  * Decides when the writes to a user's state machine must not add data
  * (docs/design/0036-shortage.md). A node measures its own memory and disk, and hears of the other
- * voters' in their status messages. Partitions add the nodes that are no members of the root.
+ * voters' through peer/shortage.h. Partitions add the nodes that are no members of the root.
  */
 
 /* In a shortage a longer command is refused untried, because its trial would take memory too. */
@@ -19,7 +20,8 @@ struct shortage;
 struct shortage_options {
     struct adapter *adapter;
     struct account *account;
-    struct replica *root; /* NULL on a node that holds only partitions */
+    struct replica *root;    /* NULL on a node that holds only partitions */
+    struct reports *reports; /* needed only without a root */
     bool is_witness;
     /* The user's callbacks, as in skein/node.h. Both may be NULL. */
     bool (*frees)(const void *command, size_t count);

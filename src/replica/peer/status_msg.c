@@ -9,6 +9,7 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "peer/durations.h"
+#include "peer/previous_report.h"
 #include "replica/digest.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/upgrade/upgrade.h"
@@ -73,6 +74,14 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
            now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
 }
 
+/* Release 0.10.0 has a node's shortage in its status messages. */
+static bool
+is_previous(const struct host *host, const struct peer *peer)
+{
+    return reports_of(host->link) && host->link->ops->is_previous &&
+           host->link->ops->is_previous(host->link, peer->node);
+}
+
 /* Sends this node's status to @peer. With @only_news, it skips an unchanged status if the peer has
  * agreed to rare repeats. */
 static void
@@ -85,8 +94,10 @@ tell(struct host *host, struct peer *peer, bool only_news)
                                              .load = balance_told(host),
                                              .edition = edition_known(host),
                                              .wall_ms = trusted_own_ms(&host->steady_clock)};
-    status_msg.shortage = host->status_msg.shortage;
-    status_msg.room_bytes = host->status_msg.room_bytes;
+    if (is_previous(host, peer)) {
+        status_msg.shortage = shortage_published(reports_of(host->link)).reasons;
+        status_msg.room_bytes = shortage_published(reports_of(host->link)).room_bytes;
+    }
     memcpy(status_msg.client_host, own->client_host, sizeof status_msg.client_host);
     status_msg.write_rate = host->room.own_rate;
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
@@ -124,6 +135,24 @@ can_tell(struct host *host, const struct peer *peer)
 {
     return !peer->is_removed && host_knows(host, peer->node) &&
            host->link->ops->connected(host->link, peer->node);
+}
+
+static struct report_timing
+timing_of(const struct host *host, const struct peer *peer)
+{
+    return (struct report_timing){replica_timeouts(host->groups[0]),
+                                  reach_status_gap_ns(host, peer)};
+}
+
+static void
+offer_shortage(struct host *host)
+{
+    struct reports *reports = reports_of(host->link);
+    for (uint32_t i = 0; reports && i < host->peer_count; i++) {
+        const struct peer *peer = peer_at(host, i);
+        if (can_tell(host, peer) && !is_previous(host, peer))
+            reports_offer(reports, REPORT_SHORTAGE, peer->node, timing_of(host, peer));
+    }
 }
 
 /*
@@ -170,6 +199,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
     for (uint32_t i = 0; i < host->peer_count; i++)
         if (can_tell(host, peer_at(host, i)))
             tell(host, peer_at(host, i), has_same_links);
+    /* The driver repeats the shortage, because the fiber that measures it may wait for the disk. */
+    offer_shortage(host);
 }
 
 /* Warns if this node's election timeout differs much from the leader's. A follower with a much
@@ -241,12 +272,15 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
         edition_heard(host);
     if (host->nodes)
         note_profile(peer_table_edit_profile(host->nodes, from), &status_msg);
-    peer->shortage = status_msg.shortage;
-    peer->room_bytes = status_msg.room_bytes;
     peer->write_rate = status_msg.write_rate;
     peer->load = status_msg.load;
     peer->status_msg_ns = skein_now_ns();
     reach_note_met(host, peer);
+    if (is_previous(host, peer) && replica_is_live_voter(host->groups[0], from))
+        previous_report_take_shortage(
+            reports_of(host->link), from,
+            (struct shortage_report){status_msg.shortage, status_msg.room_bytes},
+            timing_of(host, peer));
     if (peer->complains)
         sickness_on_complaint(host, peer->status_msg_ns);
 }
@@ -298,14 +332,16 @@ replica_client_format(struct replica *replica, uint32_t node, char out[REPLICA_P
 }
 
 void
-replica_report_shortage(struct replica *replica, uint8_t shortage)
+replica_offer_shortage(struct replica *replica)
 {
     struct host *host = replica->host;
-    if (host->status_msg.shortage == shortage)
-        return;
-    host->status_msg.shortage = shortage;
-    host->status_msg.next_ns = 0;
-    driver_signal(host);
+    offer_shortage(host);
+    for (uint32_t i = 0; i < host->peer_count; i++) {
+        if (!is_previous(host, peer_at(host, i)))
+            continue;
+        host->status_msg.next_ns = 0;
+        driver_signal(host);
+    }
 }
 
 /* Returns whether @peer counts as up. It allows extra time, because once a peer counts as down,
@@ -326,43 +362,12 @@ is_live_voter(const struct host *host, const struct peer *peer, uint64_t now_ns)
     return at >= 0 && !(host->groups[0]->config.roles[at] & RAFT_LEARNER);
 }
 
-uint8_t
-replica_peer_shortage(struct replica *replica, uint32_t *out_node)
+bool
+replica_is_live_voter(const void *replica, uint32_t node)
 {
-    const struct host *host = replica->host;
-    uint64_t now_ns = skein_now_ns();
-    for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = peer_at(host, i);
-        if (!peer->shortage || !is_live_voter(host, peer, now_ns))
-            continue;
-        *out_node = peer->node;
-        return peer->shortage;
-    }
-    return 0;
-}
-
-void
-replica_report_room(struct replica *replica, uint64_t room_bytes)
-{
-    struct host *host = replica->host;
-    if (host->status_msg.room_bytes == room_bytes)
-        return;
-    host->status_msg.room_bytes = room_bytes;
-    host->status_msg.next_ns = 0;
-    driver_signal(host);
-}
-
-uint64_t
-replica_peer_room(struct replica *replica)
-{
-    const struct host *host = replica->host;
-    uint64_t now_ns = skein_now_ns(), least = UINT64_MAX;
-    for (uint32_t i = 0; i < host->peer_count; i++) {
-        const struct peer *peer = peer_at(host, i);
-        if (peer->room_bytes && peer->room_bytes < least && is_live_voter(host, peer, now_ns))
-            least = peer->room_bytes;
-    }
-    return least;
+    struct host *host = ((const struct replica *)replica)->host;
+    const struct peer *peer = host_peer(host, node);
+    return peer && is_live_voter(host, peer, skein_now_ns());
 }
 
 uint64_t

@@ -17,7 +17,7 @@
  * - The election rank, the load, the disk's speed and a complaint can cause a leadership transfer.
  * - The edition tells the leader when it may raise the cluster's edition, which cannot be undone
  *   (replica/edition.h).
- * - The clock bounds log time (trusted_time.h), and a shortage makes nodes refuse growing writes.
+ * - The clock bounds log time (trusted_time.h), and the lowest write rate limits the leader.
  * - The peers that it hears, and its address, can make the leader refuse a change of members.
  * - The process ids reveal a duplicate node, which then exits (twin.c).
  *

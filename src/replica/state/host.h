@@ -81,8 +81,6 @@ struct peer {
     bool is_refused; /* its release is too old (upgrade/upgrade.h) */
     uint8_t rank;
     struct reach_met *met; /* NULL until it has reported, and always in a partition */
-    uint8_t shortage;      /* as it last reported: replica_report_shortage */
-    uint64_t room_bytes;   /* as it last reported: replica_report_room */
     uint64_t write_rate;   /* as it last reported: propose/propose.h */
     /* Its load as a leader (balance.h), and when its last status came. */
     uint64_t load, status_msg_ns;

@@ -47,10 +47,8 @@ struct pause {
 
 /* What this node reports of itself. */
 struct host_status_msg {
-    uint8_t shortage;
     uint32_t reach_digest; /* reach_digest as of the last status message */
     uint32_t doubted_mask; /* the peers, by slot, of the link's on_doubt since the last tick */
-    uint64_t room_bytes;
     uint64_t next_ns;
 };
 

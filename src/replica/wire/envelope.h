@@ -219,12 +219,12 @@ struct envelope_status_msg {
     uint64_t first;     /* a live process with the addressee's node number that started before it */
     uint64_t wall_ms;   /* the sender's clock (trusted_time.h); 0: not reported */
     uint64_t write_rate; /* the limit of replica/propose/propose.h; 0 means no limit */
-    uint8_t shortage;    /* the resources that the sender is short of, one bit each */
+    uint8_t shortage;    /* this and room_bytes are only for release 0.10.0 */
     char client_host[REPLICA_HOST_BYTES]; /* overrides the address in `client`, unless empty */
     struct link_claim claim;
     /* u8 0, or u8 1 | u8 count x u16 node | 16 bytes address | u16 port | u8 bytes | host name */
     struct peer_links reach;
-    uint64_t room_bytes; /* replica_report_room; 0: no limit */
+    uint64_t room_bytes;
     /* replica/peer/sickness.h */
     uint32_t sync_us;
     bool declines;

@@ -409,74 +409,38 @@ PARTITION_SCENARIO(open_without_a_leader, {0})
     close_shards();
 }
 
-/* ---- notes ---- */
+/* ---- shortages ---- */
 
-static uint32_t note_count;
-
-static void
-count_note(void *owner, uint32_t from, struct bytes note)
-{
-    note_count++;
-}
+static struct shortage_report told;
 
 static void
-hear(uint32_t from, uint8_t shortage)
+tell_shortage(struct skein_partitions *node)
 {
-    kv_notes_receive(s.shards, from, bytes_borrow((uint8_t[10]){KV_NOTE_SHORTAGE, shortage}, 10));
-    sleep_ms(1);
+    struct partition_shard *shard = partition_api_shard(node);
+    partition_api_unwatch_shortage(node); /* it would withdraw the shortage */
+    bool has_changed = shortage_publish(reports_of(partition_shard_options(shard)->link), told);
+    partition_offer_shortage(shard, 0, has_changed);
 }
 
-/* **Returns** the node that is known to be short of disk space, or 0. */
-static uint32_t
-short_node(uint8_t own)
-{
-    uint32_t node = 0;
-    uint8_t shortage = kv_notes_shortage(s.shards, own, &node);
-    EXPECT(shortage == (node ? KV_SHORT_OF_DISK : 0));
-    return node;
-}
-
+/* A node's shortage reaches the map's nodes, and lasts until it is withdrawn or its node is gone.
+ */
 PARTITION_SCENARIO(relay_shortages, {0})
 {
-    static const struct {
-        uint8_t own;
-        uint32_t note_count;
-    } turns[] = {{0, 0},
-                 {KV_SHORT_OF_MEMORY, 1},
-                 {KV_SHORT_OF_MEMORY, 1},
-                 {KV_SHORT_OF_MEMORY, 2},
-                 {0, 3},
-                 {0, 3},
-                 {0, 3}};
+    const struct kv_slots all = {0, SKEIN_PARTITION_SLOT_COUNT - 1};
     open_shards();
-
-    /* A node reports each change, and a lasting shortage every half second. */
-    own_hooks(2)->on_note = count_note;
-    note_count = 0;
-    for (size_t i = 0; i < BASE_COUNT_OF(turns); i++) {
-        EXPECT(short_node(turns[i].own) == 0);
-        sleep_ms(250);
-        EXPECT(note_count == turns[i].note_count);
+    s.shards->reports = reports_of(partitions_of(1)->options.link);
+    for (int turn = 0; turn < 3; turn++) {
+        told = (struct shortage_report){turn == 1 ? 0 : SHORT_OF_DISK, 7};
+        (void)run_on(2, tell_shortage);
+        sleep_ms(50);
+        const struct short_node found = kv_holders_shortage(s.shards, all);
+        EXPECT(found.reasons == told.reasons && (!found.reasons || found.node == 2));
+        EXPECT(kv_holders_room(s.shards, all) == 7);
     }
-
-    /* Another node's note counts until its next, or for two seconds. */
-    hear(1, KV_SHORT_OF_DISK);
-    EXPECT(short_node(0) == 0);
-    hear(2, KV_SHORT_OF_DISK);
-    hear(3, KV_SHORT_OF_DISK);
-    hear(3, 0);
-    sleep_ms(1996);
-    EXPECT(short_node(0) == 2);
-    sleep_ms(2);
-    EXPECT(short_node(0) == 0);
-
-    /* If more nodes are short than it can remember, the oldest note goes. */
-    for (uint32_t node = 10; node <= 10 + SKEIN_PARTITION_NODES_MAX; node++)
-        hear(node, KV_SHORT_OF_DISK);
-    for (uint32_t node = 12; node <= 10 + SKEIN_PARTITION_NODES_MAX; node++)
-        hear(node, 0);
-    EXPECT(short_node(0) == 11);
-    hear(11, 0);
-    EXPECT(short_node(0) == 0);
+    isolate(2);
+    sleep_ms(5000);
+    EXPECT(kv_holders_shortage(s.shards, all).reasons == 0);
+    EXPECT(kv_holders_room(s.shards, all) == UINT64_MAX);
+    heal();
     close_shards();
 }

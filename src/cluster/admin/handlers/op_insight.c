@@ -39,16 +39,17 @@ admin_use_standbys(struct skein_admin *admin, admin_standbys_fn *list, void *arg
 }
 
 void
-admin_report_certificates(json_t *report, const char *port, const struct tls_watch *watch)
+admin_report_certificates(struct node_report *report, const char *port,
+                          const struct tls_watch *watch)
 {
     const char *const kinds[] = {"certificate", "authority", "revocation-list"};
     const uint64_t ends_s[] = {watch->certificate_expiry_s, watch->authority_expiry_s,
                                watch->crl_expiry_s};
     for (size_t i = 0; i < BASE_COUNT_OF(kinds); i++)
         if (ends_s[i])
-            json_array_append_new(json_object_get(report, "certificates"),
-                                  json_pack("{s:s,s:s,s:I}", "port", port, "kind", kinds[i],
-                                            "expires", (json_int_t)ends_s[i]));
+            admin_append_figure(report, FIGURE_CERTIFICATES,
+                                json_pack("{s:s,s:s,s:I}", "port", port, "kind", kinds[i],
+                                          "expires", (json_int_t)ends_s[i]));
 }
 
 json_t *
@@ -91,24 +92,21 @@ describe_slow(const struct slow_command *slow)
 }
 
 void
-admin_report_slow(json_t *report, const struct slow_command *commands, uint32_t count)
+admin_report_slow(struct node_report *report, const struct slow_command *commands, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        json_array_append_new(json_object_get(report, "slow_commands"),
-                              describe_slow(&commands[i]));
+        admin_append_figure(report, FIGURE_SLOW_COMMANDS, describe_slow(&commands[i]));
 }
 
 void
-admin_report_contended(json_t *report, const struct txn_contention *sum)
+admin_report_contended(struct node_report *report, const struct txn_contention *sum)
 {
-    if (sum->count > 0)
-        json_object_set_new(report, "contended_keys", json_array());
     for (uint32_t i = 0; i < sum->count && i < CONTENDED_COUNT; i++) {
         const struct txn_contended_key *key = &sum->keys[i];
-        json_array_append_new(json_object_get(report, "contended_keys"),
-                              json_pack("{s:o,s:b,s:I}", "hex",
-                                        admin_json_hex(key->name.data, key->name.count), "cut",
-                                        key->name.is_cut, "waits", (json_int_t)key->wait_count));
+        admin_append_figure(report, FIGURE_CONTENDED_KEYS,
+                            json_pack("{s:o,s:b,s:I}", "hex",
+                                      admin_json_hex(key->name.data, key->name.count), "cut",
+                                      key->name.is_cut, "waits", (json_int_t)key->wait_count));
     }
 }
 
@@ -120,7 +118,7 @@ admin_typed_machine(const struct skein_admin *admin)
 }
 
 void
-admin_report_activity(const struct skein_admin *admin, json_t *report)
+admin_report_activity(const struct skein_admin *admin, struct node_report *report)
 {
     if (!admin_typed_machine(admin))
         return;
@@ -143,8 +141,8 @@ admin_list_slow_commands(struct admin_call *call)
     admin_nodes(call->admin, &nodes);
     for (uint32_t m = 0; m < nodes.count; m++) {
         const uint32_t node = node_list_at(&nodes, m);
-        const json_t *report = admin_report_of(call->admin, node, false);
-        const json_t *own = json_object_get(report, "slow_commands");
+        const struct node_report *report = admin_report_of(call->admin, node, false);
+        const json_t *own = admin_figure(report, FIGURE_SLOW_COMMANDS);
         for (size_t i = 0, at = 0; i < json_array_size(own); i++) {
             json_t *entry = json_copy(admin_json_at(own, i));
             while (at < json_array_size(all) && admin_integer(json_array_get(all, at), "time_ms") >=
@@ -259,8 +257,9 @@ admin_list_contended_keys(struct admin_call *call)
     }
     admin_nodes(call->admin, &nodes);
     for (uint32_t i = 0; (may_browse || !store) && i < nodes.count; i++) {
-        const json_t *report = admin_report_of(call->admin, node_list_at(&nodes, i), true);
-        json_array_extend(all, json_object_get(report, "contended_keys"));
+        const struct node_report *report =
+            admin_report_of(call->admin, node_list_at(&nodes, i), true);
+        json_array_extend(all, admin_figure(report, FIGURE_CONTENDED_KEYS));
     }
     int rc = 0;
     if (!store)

@@ -89,7 +89,7 @@ static bool
 shares_timing(struct admin_call *call, uint32_t node)
 {
     const struct skein_admin *admin = call->admin;
-    const json_t *uniform = json_object_get(admin_report_of(admin, node, true), "uniform");
+    const json_t *uniform = admin_figure(admin_report_of(admin, node, true), FIGURE_UNIFORM);
     if (json_array_size(uniform) < ADMIN_UNIFORM_LEASE_COUNT) {
         admin_fail(call, 409, "refused",
                    "leases need the same timing on all nodes, but node %u has not reported its "
@@ -175,7 +175,7 @@ describe_setting(struct skein_admin *admin, const struct node_list *nodes,
     json_t *pending = json_array(), *absent = json_array();
     for (uint32_t i = 0; i < nodes->count; i++) {
         uint32_t node = node_list_at(nodes, i);
-        const json_t *applied = json_object_get(admin_report_of(admin, node, true), "settings");
+        const json_t *applied = admin_figure(admin_report_of(admin, node, true), FIGURE_SETTINGS);
         if (!applied)
             json_array_append_new(absent, json_integer(node));
         else if ((uint64_t)admin_integer(applied, setting.name) != setting.change_id)
@@ -222,17 +222,16 @@ admin_list_settings(struct admin_call *call)
 
 /* **Ownership**: takes @message and @fix. */
 static void
-add_conflict(json_t *report, bool is_warning, json_t *message, json_t *fix)
+add_conflict(struct node_report *report, bool is_warning, json_t *message, json_t *fix)
 {
-    if (!json_object_get(report, "setting_conflicts"))
-        json_object_set_new(report, "setting_conflicts", json_array());
-    json_array_append_new(
-        json_object_get(report, "setting_conflicts"),
+    admin_append_figure(
+        report, FIGURE_SETTING_CONFLICTS,
         json_pack("{s:b,s:o,s:o}", "warning", is_warning, "message", message, "fix", fix));
 }
 
 static void
-report_policy(struct skein_config *config, const struct partition_map *map, json_t *report)
+report_policy(struct skein_config *config, const struct partition_map *map,
+              struct node_report *report)
 {
     const uint32_t stored[BASE_COUNT_OF(policy_options)] = {
         map->policy.replica_count, map->policy.read_replica_count, map->policy.partition_count};
@@ -264,7 +263,7 @@ report_policy(struct skein_config *config, const struct partition_map *map, json
 }
 
 static void
-report_applied(const struct skein_config *config, json_t *report)
+report_applied(const struct skein_config *config, struct node_report *report)
 {
     struct skein_config_entry entry;
     json_t *applied = json_object();
@@ -287,11 +286,11 @@ report_applied(const struct skein_config *config, json_t *report)
                 admin_json_format("a change at run time overrides the cluster's %s", name),
                 admin_json_format("run skein cluster set %s VALUE to remove the override", name));
     }
-    json_object_set_new(report, "settings", applied);
+    admin_put_figure(report, FIGURE_SETTINGS, applied);
 }
 
 void
-admin_report_settings(struct skein_admin *admin, json_t *report)
+admin_report_settings(struct skein_admin *admin, struct node_report *report)
 {
     struct skein_config *config = admin->options.config;
     const struct partition_map *map =
@@ -304,12 +303,12 @@ admin_report_settings(struct skein_admin *admin, json_t *report)
     for (size_t i = 0; i < uniform_count; i++)
         json_array_append_new(
             uniform, json_integer((json_int_t)config_number(config, admin_uniform_options[i])));
-    json_object_set_new(report, "uniform", uniform);
+    admin_put_figure(report, FIGURE_UNIFORM, uniform);
     if (admin_is_witness(admin))
         return;
     report_applied(config, report);
     if (config_number(config, "voters") && !admin_has_discovery(admin) &&
-        admin_integer(report, "uptime_seconds") > REPORTS_KNOWN_S)
+        report_number(report, FIGURE_UPTIME_SECONDS) > REPORTS_KNOWN_S)
         add_conflict(
             report, false, json_string("--voters has no effect without --discover"),
             json_string("remove the option on that node, or run skein cluster unset voters"));

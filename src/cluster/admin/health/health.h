@@ -38,11 +38,11 @@ struct health_figures {
 struct health_node {
     uint32_t number;
     bool is_member, is_reachable;
-    bool is_loading;      /* and so not reachable */
-    bool is_undialable;   /* it runs, but another node cannot connect to it */
-    bool is_unanswering;  /* it was heard from lately, but has not answered for any replica now */
-    bool has_warning;     /* a problem says what is wrong with it */
-    const json_t *report; /* borrowed; NULL unless it is recent */
+    bool is_loading;     /* and so not reachable */
+    bool is_undialable;  /* it runs, but another node cannot connect to it */
+    bool is_unanswering; /* it was heard from lately, but has not answered for any replica now */
+    bool has_warning;    /* a problem says what is wrong with it */
+    const struct node_report *report; /* NULL unless it is recent */
 };
 
 struct health {
@@ -136,7 +136,7 @@ void health_judge_nodes(struct health *health);
 void health_judge_groups(struct health *health);
 void health_judge_zones(struct health *health);
 void health_judge_joining(struct health *health);
-void health_report_joining(const struct skein_admin *admin, json_t *report);
+void health_report_joining(const struct skein_admin *admin, struct node_report *report);
 /* health_log_own_wait - log why the leader does not promote this node. @next_ns starts at 0. */
 void health_log_own_wait(const struct skein_admin *admin, uint64_t *next_ns);
 void health_judge_digests(struct health *health);

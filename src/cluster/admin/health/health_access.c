@@ -12,23 +12,22 @@ requires_logins(const struct skein_admin *admin)
 }
 
 void
-admin_report_access(struct skein_admin *admin, json_t *report)
+admin_report_access(struct skein_admin *admin, struct node_report *report)
 {
     if (!admin_is_witness(admin))
-        json_object_set_new(report, "guard", json_string(guard_names[admin->root->guard]));
-    if (requires_logins(admin))
-        json_object_set_new(report, "logins_required", json_true());
+        report_put_text(report, FIGURE_GUARD, guard_names[admin->root->guard]);
+    report_put_flag(report, FIGURE_LOGINS_REQUIRED, requires_logins(admin));
     enum skein_role role;
     if (admin->root->is_known && access_anonymous_role(root_access_view(admin->root), &role) &&
         (role == SKEIN_ROLE_NONE || requires_logins(admin)))
-        json_object_set_new(report, "closed", json_true());
+        report_put_flag(report, FIGURE_CLOSED, true);
 }
 
 /* It is false for a witness, a node that is down and one of an earlier release. */
 static bool
 has_guard(const struct health_node *node, enum root_guard guard)
 {
-    return strcmp(admin_text(node->report, "guard"), guard_names[guard]) == 0;
+    return strcmp(report_text(node->report, FIGURE_GUARD), guard_names[guard]) == 0;
 }
 
 void
@@ -37,7 +36,7 @@ health_judge_access(struct health *health)
     uint32_t guarded = 0;
     bool is_required = requires_logins(health->admin);
     for (uint32_t i = 0; i < health->node_count; i++) {
-        is_required |= admin_is_true(health->nodes[i].report, "logins_required");
+        is_required |= report_has(health->nodes[i].report, FIGURE_LOGINS_REQUIRED);
         if (!guarded && has_guard(&health->nodes[i], ROOT_GUARDED))
             guarded = health->nodes[i].number;
     }

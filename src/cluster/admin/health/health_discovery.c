@@ -3,9 +3,7 @@
  * The problems that discovery sees: nodes with another secret, sources without an answer, and
  * standbys that cannot take a voter's place. Each node puts its findings into its report:
  *
- *   "discovery": false, or [{"code", "warning", "subject", "message", "fix"}, ...]
- *
- * A node of an older version reports neither.
+ *   FIGURE_DISCOVERY: false, or [{"code", "warning", "subject", "message", "fix"}, ...]
  */
 #include "cluster/admin/internal.h"
 
@@ -27,13 +25,13 @@ add_finding(void *findings, const struct admin_finding *finding)
 }
 
 void
-admin_report_discovery(struct skein_admin *admin, json_t *report)
+admin_report_discovery(struct skein_admin *admin, struct node_report *report)
 {
     const struct admin_insight *insight = &admin->insight;
     json_t *findings = insight->find_in_discovery ? json_array() : json_false();
     if (insight->find_in_discovery)
         insight->find_in_discovery(insight->discovery_arg, add_finding, findings);
-    json_object_set_new(report, "discovery", findings);
+    admin_put_figure(report, FIGURE_DISCOVERY, findings);
 }
 
 /* Nodes with tickets can be part of such a cluster, so this node's own flags do not tell. */
@@ -44,8 +42,8 @@ admin_has_discovery(const struct skein_admin *admin)
     bool has_discovery = admin->insight.find_in_discovery != NULL;
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        const json_t *report = admin_report_of(admin, node_list_at(&nodes, i), false);
-        has_discovery |= json_is_array(json_object_get(report, "discovery"));
+        const struct node_report *report = admin_report_of(admin, node_list_at(&nodes, i), false);
+        has_discovery |= json_is_array(admin_figure(report, FIGURE_DISCOVERY));
     }
     return has_discovery;
 }
@@ -54,7 +52,7 @@ admin_has_discovery(const struct skein_admin *admin)
 static void
 list_findings(struct health *health, const struct health_node *node, json_t *seen)
 {
-    const json_t *findings = json_object_get(node->report, "discovery");
+    const json_t *findings = admin_figure(node->report, FIGURE_DISCOVERY);
     for (size_t i = 0; i < json_array_size(findings); i++) {
         const json_t *finding = admin_json_at(findings, i);
         char name[256];
@@ -79,7 +77,7 @@ health_judge_discovery(struct health *health)
     json_decref(seen);
     const struct health_node *leader =
         health_node(health, control_figures(health->admin->replica).leader);
-    if (leader && json_is_false(json_object_get(leader->report, "discovery")) &&
+    if (leader && json_is_false(admin_figure(leader->report, FIGURE_DISCOVERY)) &&
         admin_has_discovery(health->admin))
         health_add(
             health,

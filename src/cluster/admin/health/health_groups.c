@@ -41,7 +41,8 @@ static bool
 is_lost(struct health *health, uint32_t number)
 {
     const struct health_node *node = health_node(health, number);
-    return !node || !node->is_reachable || admin_integer(node->report, "disk_stall_seconds") > 0;
+    return !node || !node->is_reachable ||
+           report_number(node->report, FIGURE_DISK_STALL_SECONDS) > 0;
 }
 
 /*
@@ -79,8 +80,8 @@ fall_back_on_reports(struct health *health, const struct replica_reports *all,
             !node->is_reachable)
             continue;
         if (!health->admin->partitions || (takes_undialable && (is_deaf || node->is_undialable)))
-            replica->state = admin_is_true(node->report, "unready") ? REPLICA_REPORT_BEHIND
-                                                                    : REPLICA_REPORT_CURRENT;
+            replica->state = report_has(node->report, FIGURE_UNREADY) ? REPLICA_REPORT_BEHIND
+                                                                      : REPLICA_REPORT_CURRENT;
     }
 }
 
@@ -267,7 +268,7 @@ static bool
 has_halted_replica(const struct health *health)
 {
     for (uint32_t i = 0; i < health->node_count; i++)
-        if (json_object_get(health->nodes[i].report, "halted"))
+        if (admin_figure(health->nodes[i].report, FIGURE_HALTED))
             return true;
     return false;
 }
@@ -434,7 +435,7 @@ static bool
 lacks_map(const struct health *health)
 {
     for (uint32_t i = 0; health->map.epoch == 0 && i < health->node_count; i++)
-        if (admin_is_true(health->nodes[i].report, "partitioned"))
+        if (report_has(health->nodes[i].report, FIGURE_PARTITIONED))
             return true;
     return false;
 }

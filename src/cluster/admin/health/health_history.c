@@ -39,7 +39,7 @@ trouble_of(const struct history_standing *standing, bool is_shipped)
 }
 
 void
-admin_report_history(struct skein_admin *admin, json_t *report)
+admin_report_history(struct skein_admin *admin, struct node_report *report)
 {
     const struct history_standing standing = history_keeper_standing(admin->root->history);
     const char *trouble = trouble_of(&standing, admin->gauges.shipping.lag_s_max > 0);
@@ -52,15 +52,15 @@ admin_report_history(struct skein_admin *admin, json_t *report)
     if (standing.from_ms > 0 && standing.from_ms < now_ms)
         figures->reach_s = (int64_t)(now_ms - standing.from_ms) / 1000;
     if (standing.given_up_bytes > 0)
-        json_object_set_new(report, "history_given_up_mib",
-                            json_integer((json_int_t)(standing.given_up_bytes >> 20) + 1));
+        report_put_number(report, FIGURE_HISTORY_GIVEN_UP_MIB,
+                          (int64_t)(standing.given_up_bytes >> 20) + 1);
     if (!trouble)
         return;
     figures->is_stopped = standing.state == HISTORY_WRITE_FAILED || !standing.is_recording;
     figures->lacks_undo = !figures->is_stopped;
-    json_object_update_new(report,
-                           json_pack("{s:s,s:I}", "history_trouble", trouble, "history_wanted_mib",
-                                     (json_int_t)(standing.wanted_bytes >> 20) + 1));
+    report_put_text(report, FIGURE_HISTORY_TROUBLE, trouble);
+    report_put_number(report, FIGURE_HISTORY_WANTED_MIB,
+                      (int64_t)(standing.wanted_bytes >> 20) + 1);
 }
 
 /*
@@ -70,7 +70,7 @@ admin_report_history(struct skein_admin *admin, json_t *report)
 static void
 judge_node(struct health *health, const struct health_node *node)
 {
-    const char *trouble = admin_text(node->report, "history_trouble");
+    const char *trouble = report_text(node->report, FIGURE_HISTORY_TROUBLE);
     struct health_problem problem = {PROBLEM_NO_UNDO, node->number};
     if (strcmp(trouble, "stopped") == 0) {
         problem = (struct health_problem){PROBLEM_HISTORY_STOPPED, node->number,
@@ -91,7 +91,7 @@ judge_node(struct health *health, const struct health_node *node)
             problem.fix = "raise --history-disk-bytes, or run skein backup ship";
         health_add(health, problem,
                    "node %u has no undo, because its history needs %" PRId64 " MiB", node->number,
-                   admin_integer(node->report, "history_wanted_mib"));
+                   report_number(node->report, FIGURE_HISTORY_WANTED_MIB));
     }
 }
 
@@ -101,7 +101,7 @@ judge_hold(struct health *health, const struct health_node *node)
     const struct health_problem problem = {
         PROBLEM_HOLD_SHORTENED, node->number,
         "finish the undo soon, or enlarge its disk; skein history release ends the hold"};
-    int64_t mib = admin_integer(node->report, "history_given_up_mib");
+    int64_t mib = report_number(node->report, FIGURE_HISTORY_GIVEN_UP_MIB);
     if (mib > 0)
         health_add(health, problem,
                    "node %u is short of disk space, so its hold has given up the oldest %" PRId64
@@ -112,7 +112,7 @@ judge_hold(struct health *health, const struct health_node *node)
 static void
 judge_old_files(struct health *health, const struct health_node *node)
 {
-    int64_t bytes = admin_integer(node->report, "replaced_bytes");
+    int64_t bytes = report_number(node->report, FIGURE_REPLACED_BYTES);
     if (bytes > 0)
         health_add(
             health,

@@ -5,7 +5,7 @@
 #include "replica/reconfig/join_wait.h"
 
 void
-health_report_joining(const struct skein_admin *admin, json_t *report)
+health_report_joining(const struct skein_admin *admin, struct node_report *report)
 {
     struct join_wait waits[REPLICA_NODES_MAX];
     uint32_t count = admin->replica ? replica_join_waits(admin->replica, waits) : 0;
@@ -16,14 +16,14 @@ health_report_joining(const struct skein_admin *admin, json_t *report)
         json_array_append_new(list, json_pack("{s:i,s:b,s:o}", "node", (int)waits[i].node, "member",
                                               waits[i].is_member, "why",
                                               admin_json_format("%s", waits[i].why)));
-    json_object_set_new(report, "joining", list);
+    admin_put_figure(report, FIGURE_JOINING, list);
 }
 
 static const json_t *
 reported_waits(const struct skein_admin *admin)
 {
     uint32_t leader = admin->replica ? control_figures(admin->replica).leader : 0;
-    return leader ? json_object_get(admin_report_of(admin, leader, true), "joining") : NULL;
+    return leader ? admin_figure(admin_report_of(admin, leader, true), FIGURE_JOINING) : NULL;
 }
 
 void

@@ -34,7 +34,7 @@ health_lag(const struct health *health, uint32_t node)
     char name[12];
     snprintf(name, sizeof(name), "%u", node);
     for (uint32_t i = 0; i < health->members.count; i++) {
-        int64_t lag = admin_integer_or(json_object_get(health->nodes[i].report, "lag"), name, -1);
+        int64_t lag = admin_integer_or(admin_figure(health->nodes[i].report, FIGURE_LAG), name, -1);
         if (lag >= 0)
             total = (total < 0 ? 0 : total) + lag;
     }
@@ -109,19 +109,19 @@ judge_presence(struct health *health, const struct health_node *node)
 static void
 judge_own_words(struct health *health, const struct health_node *node)
 {
-    const json_t *troubles = json_object_get(node->report, "troubles");
-    const json_t *conflicts = json_object_get(node->report, "setting_conflicts");
-    if (admin_integer(node->report, "disk_stall_seconds"))
+    const json_t *troubles = admin_figure(node->report, FIGURE_TROUBLES);
+    const json_t *conflicts = admin_figure(node->report, FIGURE_SETTING_CONFLICTS);
+    if (report_number(node->report, FIGURE_DISK_STALL_SECONDS))
         health_add(health,
                    problem_of(node, PROBLEM_DISK_HUNG, "repair the disk, or replace the node"),
                    "node %u: its disk has completed no write for %" PRId64 " s", node->number,
-                   admin_integer(node->report, "disk_stall_seconds"));
-    int64_t declines_s = admin_integer(node->report, "unreliable_seconds");
+                   report_number(node->report, FIGURE_DISK_STALL_SECONDS));
+    int64_t declines_s = report_number(node->report, FIGURE_UNRELIABLE_SECONDS);
     if (declines_s > 0) {
         struct health_problem problem =
             problem_of(node, PROBLEM_UNRELIABLE,
                        "check its machine for swapping, CPU limits and lost packets");
-        problem.is_mild = !admin_is_true(node->report, "is_unreliable");
+        problem.is_mild = !report_has(node->report, FIGURE_IS_UNRELIABLE);
         health_add(health, problem,
                    "node %u has repeatedly stopped answering, and declines to lead for %" PRId64
                    " s",
@@ -147,7 +147,7 @@ judge_own_words(struct health *health, const struct health_node *node)
 static void
 judge_service(struct health *health, const struct health_node *node)
 {
-    const json_t *list = json_object_get(node->report, "service_problems");
+    const json_t *list = admin_figure(node->report, FIGURE_SERVICE_PROBLEMS);
     for (size_t i = 0; i < json_array_size(list); i++) {
         const json_t *one = admin_json_at(list, i);
         struct health_problem problem = {health_kind_of(admin_text(one, "code")), node->number,
@@ -160,8 +160,8 @@ judge_service(struct health *health, const struct health_node *node)
 static void
 judge_resources(struct health *health, const struct health_node *node)
 {
-    const json_t *report = node->report;
-    const json_t *risk = json_object_get(report, "storage_risk");
+    const struct node_report *report = node->report;
+    const json_t *risk = admin_figure(report, FIGURE_STORAGE_RISK);
     /* Storage that is not durable is only a notice, because it may be deliberate for a cache or a
      * test cluster. */
     if (risk)
@@ -169,13 +169,13 @@ judge_resources(struct health *health, const struct health_node *node)
             health,
             (struct health_problem){PROBLEM_NOT_DURABLE, node->number, admin_text(risk, "fix")},
             "node %u: %s", node->number, admin_text(risk, "message"));
-    int64_t free_bytes = admin_integer(report, "disk_free_bytes");
-    if (free_bytes < admin_integer(report, "disk_total_bytes") / 100 * DISK_FREE_PERCENT_MIN &&
+    int64_t free_bytes = report_number(report, FIGURE_DISK_FREE_BYTES);
+    if (free_bytes < report_number(report, FIGURE_DISK_TOTAL_BYTES) / 100 * DISK_FREE_PERCENT_MIN &&
         free_bytes < DISK_FREE_BYTES_PLENTY)
         health_add(
             health, problem_of(node, PROBLEM_DISK_SPACE, "free some space, or enlarge the disk"),
             "node %u has only %" PRId64 " MiB of disk space left", node->number, free_bytes >> 20);
-    const json_t *fragmented = json_object_get(report, "fragmented");
+    const json_t *fragmented = admin_figure(report, FIGURE_FRAGMENTED);
     if (fragmented)
         health_add(health,
                    problem_of(node, PROBLEM_MEMORY_FRAGMENTED,
@@ -184,7 +184,7 @@ judge_resources(struct health *health, const struct health_node *node)
                    "node %u keeps %" PRId64 " MiB resident for %" PRId64 " MiB of data",
                    node->number, admin_integer(fragmented, "resident_mib"),
                    admin_integer(fragmented, "used_mib"));
-    int64_t wasted_mib = admin_integer(report, "wasted_mib");
+    int64_t wasted_mib = report_number(report, FIGURE_WASTED_MIB);
     if (wasted_mib > 0)
         health_add(health,
                    problem_of(node, PROBLEM_DISK_WASTED,
@@ -193,7 +193,7 @@ judge_resources(struct health *health, const struct health_node *node)
                               "and start it; a single node needs a backup and a restore"),
                    "node %u wastes %" PRId64 " MiB on free pages in LMDB files that cannot shrink",
                    node->number, wasted_mib);
-    int64_t missing_mib = admin_integer(report, "snapshot_missing_mib");
+    int64_t missing_mib = report_number(report, FIGURE_SNAPSHOT_MISSING_MIB);
     if (missing_mib > 0)
         health_add(
             health,
@@ -202,14 +202,15 @@ judge_resources(struct health *health, const struct health_node *node)
                        "its data directory and start it"),
             "node %u cannot catch up: its disk lacks %" PRId64 " MiB for a snapshot", node->number,
             missing_mib);
-    int64_t limit_mib = admin_integer(report, "reached_limit_mib");
+    int64_t limit_mib = report_number(report, FIGURE_REACHED_LIMIT_MIB);
     if (limit_mib > 0)
         health_add(health, problem_of(node, PROBLEM_MEMORY, "delete data, or raise the limit"),
                    "node %u is near its memory limit of %" PRId64
                    " MiB, so backups and large requests may fail",
                    node->number, limit_mib);
-    else if (admin_integer(report, "memory_bytes") >
-             admin_integer_or(report, "memory_total_bytes", INT64_MAX) / 100 * MEMORY_PERCENT_MAX)
+    else if (report_number(report, FIGURE_MEMORY_BYTES) >
+             report_number_or(report, FIGURE_MEMORY_TOTAL_BYTES, INT64_MAX) / 100 *
+                 MEMORY_PERCENT_MAX)
         health_add(health, problem_of(node, PROBLEM_MEMORY, "delete data, or add memory"),
                    "node %u uses over %d %% of its machine's memory", node->number,
                    MEMORY_PERCENT_MAX);
@@ -228,8 +229,8 @@ reachable_at(struct health *health, const json_t *list, size_t place)
 static void
 judge_connections(struct health *health, const struct health_node *node)
 {
-    const json_t *silent = json_object_get(node->report, "silent");
-    const json_t *undialable = json_object_get(node->report, "undialable");
+    const json_t *silent = admin_figure(node->report, FIGURE_SILENT);
+    const json_t *undialable = admin_figure(node->report, FIGURE_UNDIALABLE);
     for (size_t i = 0; i < json_array_size(silent); i++) {
         const struct health_node *other = reachable_at(health, silent, i);
         if (other && node->number != health->admin->node)
@@ -240,7 +241,7 @@ judge_connections(struct health *health, const struct health_node *node)
     for (size_t i = 0; i < json_array_size(undialable); i++) {
         struct health_node *other = reachable_at(health, undialable, i);
         if (!other || other->is_undialable ||
-            admin_integer_or(other->report, "uptime_seconds", REDIAL_SECONDS) < REDIAL_SECONDS)
+            report_number_or(other->report, FIGURE_UPTIME_SECONDS, REDIAL_SECONDS) < REDIAL_SECONDS)
             continue;
         struct health_problem problem = problem_of(
             other, PROBLEM_UNDIALABLE,
@@ -258,12 +259,12 @@ judge_connections(struct health *health, const struct health_node *node)
 static void
 judge_syncs(struct health *health, const struct health_node *node)
 {
-    int64_t own_us = admin_integer(node->report, "sync_us");
+    int64_t own_us = report_number(node->report, FIGURE_SYNC_US);
     uint32_t known_count = 0, faster_count = 0;
-    if (!admin_is_true(node->report, "sync_is_slow"))
+    if (!report_has(node->report, FIGURE_SYNC_IS_SLOW))
         return;
     for (uint32_t i = 0; i < health->node_count; i++) {
-        int64_t other_us = admin_integer(health->nodes[i].report, "sync_us");
+        int64_t other_us = report_number(health->nodes[i].report, FIGURE_SYNC_US);
         known_count += other_us > 0 && &health->nodes[i] != node;
         faster_count += sync_is_much_faster((uint64_t)other_us, (uint64_t)own_us);
     }
@@ -298,8 +299,10 @@ judge_clocks(struct health *health)
     size_t count = 0;
     for (uint32_t i = 0; i < health->node_count; i++) {
         const struct health_node *node = &health->nodes[i];
-        if (json_object_get(node->report, "clock_ahead_ms"))
-            clocks[count++] = (struct clock){node, admin_integer(node->report, "clock_ahead_ms")};
+        int64_t wall_ms = report_number(node->report, FIGURE_WALL_MS);
+        if (wall_ms > 0 && wall_ms <= ADMIN_INTEGER_MAX)
+            clocks[count++] =
+                (struct clock){node, reports_clock_ahead_ms(health->admin->reports, node->number)};
     }
     if (count == 0)
         return;
@@ -324,7 +327,7 @@ judge_versions(struct health *health)
     char list[256] = "";
     for (uint32_t i = 0; i < health->node_count; i++) {
         const struct health_node *node = &health->nodes[i];
-        const char *version = admin_text(node->report, "version");
+        const char *version = report_text(node->report, FIGURE_VERSION);
         if (!version[0] || json_object_get(seen, version))
             continue;
         size_t at = strlen(list);
@@ -342,7 +345,7 @@ judge_versions(struct health *health)
 static const json_t *
 uniform_value(const struct health_node *node, size_t option)
 {
-    return json_array_get(json_object_get(node->report, "uniform"), option);
+    return json_array_get(admin_figure(node->report, FIGURE_UNIFORM), option);
 }
 
 static void

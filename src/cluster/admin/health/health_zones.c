@@ -14,7 +14,7 @@ zone_of(struct health *health, uint32_t number)
     const struct health_node *node = health_node(health, number);
     if (listed && listed->zone[0])
         return listed->zone;
-    return admin_text(node ? node->report : NULL, "zone");
+    return report_text(node ? node->report : NULL, FIGURE_ZONE);
 }
 
 /* A node that is down counts, because that is how a zone is lost. */

@@ -56,8 +56,8 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
         return ADMIN_ORIGIN_OWN;
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
-        const json_t *report = admin_report_of(admin, node_list_at(&nodes, i), false);
-        if (is_dashboard_of(&origin, admin_text(report, "url")))
+        const struct node_report *report = admin_report_of(admin, node_list_at(&nodes, i), false);
+        if (is_dashboard_of(&origin, report_text(report, FIGURE_URL)))
             return ADMIN_ORIGIN_MEMBER;
     }
     return ADMIN_ORIGIN_FOREIGN;

@@ -305,8 +305,8 @@ verify_has_one_version(const struct skein_admin *admin)
     admin_nodes(admin, &nodes);
     for (uint32_t i = 0; i < nodes.count; i++) {
         uint32_t node = node_list_at(&nodes, i);
-        const json_t *report = admin_report_of(admin, node, false);
-        if (report ? strcmp(admin_text(report, "version"), skein_version()) != 0
+        const struct node_report *report = admin_report_of(admin, node, false);
+        if (report ? strcmp(report_text(report, FIGURE_VERSION), skein_version()) != 0
                    : verify_node_is_up(admin, node))
             return false;
     }

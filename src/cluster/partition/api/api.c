@@ -261,8 +261,7 @@ read_peers(const struct skein_partitions_options *given, struct partition_option
 static int
 start(struct skein_partitions *node, char out_why[512])
 {
-    static const struct partition_hooks hooks = {
-        .prune = partition_api_prune, .admit = admit, .on_note = partition_api_take_note};
+    static const struct partition_hooks hooks = {.prune = partition_api_prune, .admit = admit};
     const struct skein_partitions_options *given = &node->options;
     struct partition_options options = {.key = given->replica.key,
                                         .detector = &node->detector,
@@ -486,12 +485,6 @@ void
 partition_api_unwatch_shortage(struct skein_partitions *node)
 {
     shortage_stop(&node->shortage.base);
-}
-
-void
-partition_api_take_note(void *node, uint32_t from, struct bytes note)
-{
-    partition_shortage_take_note(&((struct skein_partitions *)node)->shortage, from, note);
 }
 
 bool

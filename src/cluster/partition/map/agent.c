@@ -5,8 +5,8 @@
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
  * root.
  *
- *   poll:  u32 epoch | the node's description | u8 POLL_ flags | its report (load.h) |
- *          u8 election rank | u8 no leader has answered this process yet | its room (room.h)
+ *   poll:  u32 epoch | the node's description | u8 POLL_ flags | its measurements (load.h) |
+ *          u8 election rank | u8 no leader has answered this process yet | its space (room.h)
  *   reply: u8 REPLY_ flags | u16 count x u16 silent node | [u32 the root's edition] |
  *          a newer map, or a delta (delta.h)
  *
@@ -258,10 +258,10 @@ poll_once(struct partition_host *host)
     wire_put_u32(&out, base ? base->epoch : 0);
     partition_node_encode(&out, &host->options.self);
     wire_put_u8(&out, host->wants_whole_map ? 0 : POLL_TAKES_DELTA | POLL_TAKES_EDITION);
-    const struct partition_room room = measure_put_report(host, true, &out);
+    measure_put_partitions(host, true, &out);
     wire_put_u8(&out, (uint8_t)host->options.replica.election_rank);
     wire_put_u8(&out, host->silent_until_ns == 0);
-    partition_room_encode(&out, &room);
+    measure_put_space(host, &out);
     struct partition_call call = {
         PARTITION_POLL,
         PARTITION_DIRECTORY,

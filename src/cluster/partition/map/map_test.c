@@ -593,18 +593,16 @@ busy_partitions_get_different_leaders(void **state)
 static void
 reports_count_while_they_are_current(void **state)
 {
-    static const uint8_t sample[] = {9, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1,
-                                     0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0};
+    static const uint8_t sample[] = {1, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0,
+                                     1, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0};
     struct partition_map *map = settled_cluster(3, 1, 1);
     struct partition_reports reports = {0};
     struct wire_writer out = {0};
-    uint64_t room_bytes;
     for (size_t count = 0; count <= sizeof sample; count++) {
         struct wire_reader in = wire_reader_of(sample, count);
-        assert_int_equal(partition_report_take(&reports, &in, 1, &room_bytes),
-                         count == sizeof sample);
+        assert_int_equal(partition_report_take(&reports, &in, 1), count == sizeof sample);
     }
-    partition_report_encode(&out, room_bytes, &reports);
+    partition_report_encode(&out, &reports);
     assert_int_equal(out.count, sizeof sample);
     assert_memory_equal(out.data, sample, sizeof sample);
     for (uint32_t round = 0; round < 3; round++) {

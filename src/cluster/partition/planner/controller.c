@@ -14,6 +14,7 @@
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "peer/oldest.h"
+#include "peer/previous_report.h"
 #include "replica/control.h"
 #include "replica/edition.h"
 #include "replica/membership/member_change.h"
@@ -38,15 +39,8 @@ struct controller {
     uint32_t calm_epoch;
     bool has_started_node; /* a node has started since the last decision */
     /* Indexed like the detector's sightings. */
-    struct partition_room rooms[SKEIN_PARTITION_NODES_MAX];
-    struct partition_pressure pressures[SKEIN_PARTITION_NODES_MAX]; /* likewise */
+    struct partition_pressure pressures[SKEIN_PARTITION_NODES_MAX];
 };
-
-static struct partition_room *
-room_of(struct partition_host *host, const struct sighting *sighting)
-{
-    return &host->controller->rooms[sighting - host->options.detector->sightings];
-}
 
 static struct partition_pressure *
 pressure_of(struct partition_host *host, const struct sighting *sighting)
@@ -69,11 +63,11 @@ controller_heard(struct partition_host *host, uint32_t node, bool is_outdated,
 {
     struct sighting *sighting = sighting_of(host, node);
     uint64_t now_ns = skein_now_ns();
-    (void)partition_report_take(&host->controller->reports, report, now_ns, &sighting->room_bytes);
+    uint64_t previous_first = previous_space_get_first(report);
+    (void)partition_report_take(&host->controller->reports, report, now_ns);
     sighting->rank = wire_get_u8(report);
     bool has_started = wire_get_u8(report) != 0;
-    const struct partition_room room = partition_room_decode(report);
-    is_outdated |= !room.is_known;
+    is_outdated |= !measure_take_space(host, node, previous_first, report);
     if (is_outdated && !sighting->is_refused)
         obs_log(OBS_ERROR, "partition", "refusing a peer of a release before " OLDEST_PEER_RELEASE,
                 "node=%u peer=%u remedy=\"" OLDEST_PEER_REMEDY "\"", host->options.replica.node,
@@ -87,7 +81,6 @@ controller_heard(struct partition_host *host, uint32_t node, bool is_outdated,
     }
     sighting->polled_ns = now_ns;
     host->controller->has_started_node |= has_started;
-    *room_of(host, sighting) = room;
     return true;
 }
 
@@ -266,10 +259,11 @@ follow_pressures(struct partition_host *host, const struct partition_map *map,
             *pressure = (struct partition_pressure){.room_bytes = UINT64_MAX};
             continue;
         }
-        pressure->room_bytes = sighting->room_bytes;
+        const struct partition_room room = measure_room_of(host, sighting->node);
+        pressure->room_bytes = room.writable_bytes;
         if (pressure->room_bytes == 0 && buggify("relief.at_once"))
             pressure->needs_relief = true;
-        has_recovered |= partition_pressure_step(pressure, room_of(host, sighting), skein_now_ns());
+        has_recovered |= partition_pressure_step(pressure, &room, skein_now_ns());
     }
     return has_recovered;
 }
@@ -314,12 +308,12 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
         load.ranks[i] = sighting->rank;
         load.pressures[i] = *pressure_of(host, sighting);
         if (sighting->polled_ns)
-            load.rooms[i] = *room_of(host, sighting);
+            load.rooms[i] = measure_room_of(host, sighting->node);
         if (!partition_node_may_vote(&map->nodes[i]) || health[i] != PARTITION_UP)
             continue;
         load.is_complete &= sighting->polled_ns != 0;
-        if (!load.rooms[i].is_known && sighting->room_bytes < load.room_bytes)
-            load.room_bytes = sighting->room_bytes;
+        if (!load.rooms[i].is_known)
+            load.room_bytes = 0;
     }
     load.divides_small = map->rebalancing && buggify("split.in_place_when_small");
     load.holds_leaders = now_ns - controller->calm_since_ns <

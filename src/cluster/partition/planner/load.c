@@ -50,10 +50,8 @@ partition_reports_deinit(struct partition_reports *reports)
 }
 
 void
-partition_report_encode(struct wire_writer *out, uint64_t room_bytes,
-                        const struct partition_reports *led)
+partition_report_encode(struct wire_writer *out, const struct partition_reports *led)
 {
-    wire_put_u64(out, room_bytes);
     wire_put_u16(out, (uint16_t)led->count);
     for (size_t i = 0; i < led->count; i++) {
         const struct partition_measure *one = &led->list[i];
@@ -65,10 +63,8 @@ partition_report_encode(struct wire_writer *out, uint64_t room_bytes,
 }
 
 bool
-partition_report_take(struct partition_reports *reports, struct wire_reader *in, uint64_t now_ns,
-                      uint64_t *out_room_bytes)
+partition_report_take(struct partition_reports *reports, struct wire_reader *in, uint64_t now_ns)
 {
-    *out_room_bytes = wire_get_u64(in);
     for (uint32_t count = wire_get_u16(in); count > 0 && !in->failed; count--) {
         struct partition_measure one = {.id = wire_get_u32(in), .heard_ns = now_ns};
         one.generation = wire_get_u32(in);

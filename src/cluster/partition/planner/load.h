@@ -10,7 +10,7 @@
  * concludes from that (docs/design/0045-partitions.md). Everything here is pure. None of it is
  * stored: a new leader of the root has all reports again after a second.
  *
- *   report: u64 room | u16 count x (u32 partition | u32 generation | u64 bytes | u32 requests/s)
+ *   u16 count x (u32 partition | u32 generation | u64 bytes | u32 requests/s)
  */
 
 /* A partition splits above either limit. 0 turns that measure off, for placement too. */
@@ -62,11 +62,10 @@ struct partition_backoff {
     uint64_t until_ns;
 };
 
-void partition_report_encode(struct wire_writer *out, uint64_t room_bytes,
-                             const struct partition_reports *led);
+void partition_report_encode(struct wire_writer *out, const struct partition_reports *led);
 /* partition_report_take - **Returns** false if it is malformed, and may then have taken a part. */
 bool partition_report_take(struct partition_reports *reports, struct wire_reader *in,
-                           uint64_t now_ns, uint64_t *out_room_bytes);
+                           uint64_t now_ns);
 /* partition_reports_put - add or replace the report on measure->id. */
 void partition_reports_put(struct partition_reports *reports,
                            const struct partition_measure *measure);

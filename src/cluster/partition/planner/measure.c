@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Each poll tells the planner the measurements of the partitions that the node leads (load.h), and
- * the node's available space (room.h). An operator's order is checked on the node that receives it,
- * perhaps before there is a map, so that node asks the others directly:
+ * carries the section of the node's report with its available space (room.h). An operator's order
+ * is checked on the node that receives it, perhaps before there is a map, so that node asks the
+ * others directly:
  *
- *   request to PEER_ROOM: empty        reply: the report | the room
+ *   request to PEER_ROOM: empty        reply: the measurements | the section REPORT_SPACE
  */
 #include "base/amount.h"
 #include "cluster/partition/internal.h"
@@ -13,6 +14,7 @@
 #include "peer/call.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
+#include "peer/previous_report.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
@@ -119,41 +121,78 @@ measure_disk_room(const struct partition_host *host)
     return amount_less(disk.slack_bytes, disk.reserve_bytes / 4);
 }
 
-struct partition_room
-measure_put_report(struct partition_host *host, bool is_poll, struct wire_writer *out)
+static struct partition_room
+measure_room(const struct partition_host *host, const struct partition_holdings *all)
 {
     const struct partition_options *options = &host->options;
     const struct partition_hooks *hooks = options->hooks;
-    struct measuring measuring = {host, is_poll};
-    partition_on_all(measure_shard, &measuring);
-    partition_report_encode(out, hooks->room_bytes ? hooks->room_bytes(options->owner) : UINT64_MAX,
-                            &measuring.led);
-    partition_reports_deinit(&measuring.led);
     struct partition_room room = {.is_on_disk = options->replica.machine_ops->persist != NULL,
                                   .divides = options->replica.machine_ops->divide != NULL,
-                                  .held_bytes = measuring.all.bytes,
+                                  .held_bytes = all->bytes,
                                   .limit_bytes =
                                       hooks->limit_bytes ? hooks->limit_bytes(options->owner) : 0,
                                   .memory_bytes = account_memory_room(options->replica.account),
                                   .disk_bytes = measure_disk_room(host)};
     room.memory_bytes =
         amount_min(room.memory_bytes, admission_amount(headroom_available(MEMORY_FOR_SPLIT)));
+    room.writable_bytes = hooks->room_bytes ? hooks->room_bytes(options->owner) : UINT64_MAX;
     room.evicts = hooks->evicts && hooks->evicts(options->owner);
     if (room.is_on_disk)
         room.limit_bytes = 0;
-    if (measuring.all.sampled_bytes) {
-        uint64_t percent = 100 * measuring.all.stored_bytes / measuring.all.sampled_bytes + 1;
+    if (all->sampled_bytes) {
+        uint64_t percent = 100 * all->stored_bytes / all->sampled_bytes + 1;
         percent = amount_max(percent, room.is_on_disk ? PERCENT_ON_DISK_MIN : 0);
         room.percent = (uint16_t)amount_min(percent, PERCENT_MAX);
     }
     return room;
 }
 
-int
-measure_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
+/* ---- sending and receiving the measurements ---- */
+
+void
+measure_put_partitions(struct partition_host *host, bool is_poll, struct wire_writer *out)
 {
-    const struct partition_room room = measure_put_report(arg, false, reply);
-    partition_room_encode(reply, &room);
+    struct reports *reports = reports_of(host->options.link);
+    struct measuring measuring = {host, is_poll};
+    struct node_report figures = {0};
+    partition_on_all(measure_shard, &measuring);
+    const struct partition_room room = measure_room(host, &measuring.all);
+    partition_room_to_report(&room, &figures);
+    (void)reports_publish(reports, REPORT_SPACE, &figures);
+    previous_space_put_first(reports, out);
+    partition_report_encode(out, &measuring.led);
+    partition_reports_deinit(&measuring.led);
+}
+
+void
+measure_put_space(struct partition_host *host, struct wire_writer *out)
+{
+    struct reports *reports = reports_of(host->options.link);
+    previous_space_put_rest(reports, out);
+    reports_attach(reports, REPORT_SPACE, partition_timeouts(host->shards[0]), out);
+}
+
+bool
+measure_take_space(struct partition_host *host, uint32_t from, uint64_t previous_first,
+                   struct wire_reader *in)
+{
+    struct reports *reports = reports_of(host->options.link);
+    return previous_space_take_rest(reports, from, previous_first, in) ||
+           reports_take(reports, from, in);
+}
+
+struct partition_room
+measure_room_of(struct partition_host *host, uint32_t node)
+{
+    return partition_room_of_report(
+        reports_last(reports_of(host->options.link), REPORT_SPACE, node));
+}
+
+int
+measure_serve(void *host, const struct peer_request *request, struct wire_writer *reply)
+{
+    measure_put_partitions(host, false, reply);
+    measure_put_space(host, reply);
     return 0;
 }
 
@@ -183,9 +222,11 @@ ask_nodes(void *arg)
     for (uint32_t i = 0; i < replies.count; i++) {
         const struct peer_reply *reply = &replies.list[i];
         struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
-        if (partition_report_take(&reports, &in, skein_now_ns(), &(uint64_t){0}))
+        uint64_t previous_first = previous_space_get_first(&in);
+        if (partition_report_take(&reports, &in, skein_now_ns()) &&
+            measure_take_space(inquiry->host, reply->node, previous_first, &in))
             inquiry->load->rooms[partition_map_node(map, reply->node) - map->nodes] =
-                partition_room_decode(&in);
+                measure_room_of(inquiry->host, reply->node);
     }
     partition_load_fill(inquiry->load, map, &reports, skein_now_ns());
     partition_reports_deinit(&reports);

@@ -419,22 +419,17 @@ more_nodes_repair_faster(void **state)
 }
 
 static void
-the_room_keeps_its_format(void **state)
+the_room_survives_a_report(void **state)
 {
-    static const uint8_t sample[35] = {3, 150, 0, 1, [11] = 2, [19] = 3, [27] = 4};
-    struct wire_reader in = wire_reader_of(sample, sizeof sample - 1);
-    struct wire_writer out = {0};
-    assert_false(partition_room_decode(&in).is_known);
-    in = wire_reader_of(sample, sizeof sample);
-    const struct partition_room room = partition_room_decode(&in);
-    assert_true(room.is_on_disk && room.divides && room.percent == 150 && room.held_bytes == 1 &&
-                room.limit_bytes == 2 && room.memory_bytes == 3 && room.disk_bytes == 4);
-    partition_room_encode(&out, &room);
-    assert_true(out.count == sizeof sample && memcmp(out.data, sample, sizeof sample) == 0);
-    assert_false(room.evicts);
-    in = wire_reader_of((const uint8_t[35]){4}, 35);
-    assert_true(partition_room_decode(&in).evicts);
-    wire_writer_deinit(&out);
+    const struct partition_room room = {true, true, false, true, 150, 1, 2, UINT64_MAX, 4, 5};
+    struct node_report report = {0};
+    assert_false(partition_room_of_report(NULL).is_known);
+    partition_room_to_report(&room, &report);
+    const struct partition_room back = partition_room_of_report(&report);
+    assert_true(back.is_known && back.is_on_disk && !back.divides && back.evicts);
+    assert_true(back.percent == 150 && back.held_bytes == 1 && back.limit_bytes == 2);
+    assert_true(back.memory_bytes == UINT64_MAX && back.disk_bytes == 4 &&
+                back.writable_bytes == 5);
 }
 
 int
@@ -455,7 +450,7 @@ main(void)
         cmocka_unit_test_teardown(a_replacement_may_have_slightly_less_room, tear_down),
         cmocka_unit_test_teardown(a_full_node_gives_up_what_it_must, tear_down),
         cmocka_unit_test_teardown(more_nodes_repair_faster, tear_down),
-        cmocka_unit_test_teardown(the_room_keeps_its_format, tear_down),
+        cmocka_unit_test_teardown(the_room_survives_a_report, tear_down),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

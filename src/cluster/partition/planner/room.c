@@ -8,34 +8,49 @@
 #include "base/assert.h"
 #include "table/size.h"
 
-enum { FLAG_ON_DISK = 1, FLAG_DIVIDES = 2, FLAG_EVICTS = 4 };
+/* An amount without a limit is UINT64_MAX here, and absent in the report. */
+static void
+put_amount(struct node_report *report, enum figure figure, uint64_t bytes)
+{
+    report_put_number(report, figure, bytes <= INT64_MAX ? (int64_t)bytes : -1);
+}
+
+static uint64_t
+amount_of(const struct node_report *report, enum figure figure)
+{
+    return report_has(report, figure) ? (uint64_t)report_number(report, figure) : UINT64_MAX;
+}
 
 void
-partition_room_encode(struct wire_writer *out, const struct partition_room *room)
+partition_room_to_report(const struct partition_room *room, struct node_report *report)
 {
-    wire_put_u8(out, (room->is_on_disk ? FLAG_ON_DISK : 0) | (room->divides ? FLAG_DIVIDES : 0) |
-                         (room->evicts ? FLAG_EVICTS : 0));
-    wire_put_u16(out, room->percent);
-    wire_put_u64(out, room->held_bytes);
-    wire_put_u64(out, room->limit_bytes);
-    wire_put_u64(out, room->memory_bytes);
-    wire_put_u64(out, room->disk_bytes);
+    report_put_flag(report, FIGURE_IS_ON_DISK, room->is_on_disk);
+    report_put_flag(report, FIGURE_DIVIDES, room->divides);
+    report_put_flag(report, FIGURE_EVICTS, room->evicts);
+    report_put_number(report, FIGURE_STORED_PERCENT, room->percent);
+    put_amount(report, FIGURE_HELD_BYTES, room->held_bytes);
+    put_amount(report, FIGURE_LIMIT_BYTES, room->limit_bytes);
+    put_amount(report, FIGURE_SPARE_MEMORY_BYTES, room->memory_bytes);
+    put_amount(report, FIGURE_SPARE_DISK_BYTES, room->disk_bytes);
+    put_amount(report, FIGURE_WRITABLE_BYTES, room->writable_bytes);
 }
 
 struct partition_room
-partition_room_decode(struct wire_reader *in)
+partition_room_of_report(const struct node_report *report)
 {
-    uint8_t flags = wire_get_u8(in);
-    struct partition_room room = {.is_known = true,
-                                  .is_on_disk = flags & FLAG_ON_DISK,
-                                  .divides = flags & FLAG_DIVIDES,
-                                  .evicts = flags & FLAG_EVICTS};
-    room.percent = wire_get_u16(in);
-    room.held_bytes = wire_get_u64(in);
-    room.limit_bytes = wire_get_u64(in);
-    room.memory_bytes = wire_get_u64(in);
-    room.disk_bytes = wire_get_u64(in);
-    return in->failed ? (struct partition_room){0} : room;
+    if (!report)
+        return (struct partition_room){0};
+    return (struct partition_room){.is_known = true,
+                                   .is_on_disk = report_has(report, FIGURE_IS_ON_DISK),
+                                   .divides = report_has(report, FIGURE_DIVIDES),
+                                   .evicts = report_has(report, FIGURE_EVICTS),
+                                   .percent =
+                                       (uint16_t)report_number(report, FIGURE_STORED_PERCENT),
+                                   .held_bytes = amount_of(report, FIGURE_HELD_BYTES),
+                                   .limit_bytes = amount_of(report, FIGURE_LIMIT_BYTES),
+                                   .memory_bytes = amount_of(report, FIGURE_SPARE_MEMORY_BYTES),
+                                   .disk_bytes = amount_of(report, FIGURE_SPARE_DISK_BYTES),
+                                   .writable_bytes = amount_of(report, FIGURE_WRITABLE_BYTES)};
 }
 
 /*

@@ -2,14 +2,11 @@
 #ifndef PARTITION_ROOM_H
 #define PARTITION_ROOM_H
 
-#include "base/wire.h"
+#include "peer/figures.h"
 
 /*
- * A node's available space ("room") for splits and moves, as it reports it
- * (docs/design/0045-partitions.md). The functions do no I/O.
- *
- *   u8 flags (1 on disk, 2 divides, 4 evicts) | u16 percent | u64 held | u64 limit | u64 memory |
- *   u64 disk
+ * A node's available space ("room") for splits and moves, which is the section REPORT_SPACE of its
+ * report (docs/design/0045-partitions.md). The functions do no I/O.
  */
 
 /*
@@ -29,6 +26,7 @@ struct partition_room {
     /* Beyond this size, the store evicts or refuses writes; 0 means no limit. */
     uint64_t limit_bytes;
     uint64_t memory_bytes, disk_bytes; /* the space that new replicas may still take */
+    uint64_t writable_bytes; /* what clients may still write; at 0 the node refuses writes */
 };
 
 /* What a node is short of. */
@@ -40,12 +38,9 @@ struct partition_lack {
     uint8_t level_percent; /* if not 0, the copy fits, but would make the node fuller than this */
 };
 
-void partition_room_encode(struct wire_writer *out, const struct partition_room *room);
-/*
- * partition_room_decode - decode a node's report. If @in ends too early, the result's is_known is
- * false.
- */
-struct partition_room partition_room_decode(struct wire_reader *in);
+void partition_room_to_report(const struct partition_room *room, struct node_report *report);
+/* partition_room_of_report - the result is zeroed, and so not known, if @report is NULL. */
+struct partition_room partition_room_of_report(const struct node_report *report);
 /* partition_room_lack - what the node lacks for @count equal copies that together take
  * @stored_bytes in its store. */
 struct partition_lack partition_room_lack(const struct partition_room *room, uint64_t stored_bytes,

@@ -14,13 +14,6 @@
 
 /* ---- messages ---- */
 
-void
-partition_note(struct partition_shard *shard, uint32_t node, struct bytes first, struct bytes rest)
-{
-    struct peer_head head = {MESH_NOTE, shard->node, 0, PARTITION_DIRECTORY};
-    (void)mesh_send(shard, node, &head, first, rest, false);
-}
-
 static struct part_replica *
 part_replica_of(struct replica_link *link)
 {
@@ -127,10 +120,6 @@ take(void *owner, const struct peer_head *head, struct bytes message)
         call_on_working(shard, head, message);
     } else if (head->type == MESH_PIECE) {
         call_on_piece(shard, head, message);
-    } else if (head->type == MESH_NOTE) {
-        const struct partition_options *options = &shard->host->options;
-        if (options->hooks->on_note && shard->index == 0)
-            options->hooks->on_note(options->owner, head->from, message);
     } else if (head->type == MESH_YIELD) {
         admission_on_yield(shard, head->from);
     } else if (head->type == MESH_RAFT) {

@@ -12,7 +12,7 @@ enum mesh_type {
     MESH_RAFT,
     MESH_CALL,
     MESH_REPLY,
-    MESH_NOTE,
+    MESH_NOTE, /* only of release 0.10.0 (peer/previous) */
     MESH_WORKING,
     MESH_YIELD,
     MESH_PIECE, /* a part of a reply that is too long for one message (serve.c) */

@@ -203,7 +203,7 @@ HOST_SCENARIO(thresholds)
 }
 
 static void
-describe_nothing(void *arg, json_t *report)
+describe_nothing(void *arg, struct node_report *report)
 {
 }
 
@@ -221,18 +221,6 @@ HOST_SCENARIO(reports)
     tell(admins_json("{'report':{'slow_commands':[{'n':3}]}}")); /* without a time */
     sleep_ns(MS_NS);
     SAYS(admin, "list-slow-commands", "'n':3");
-
-    /* When every place is taken, the oldest report gives way. */
-    skein_scope_cancel(&admin->scope);
-    skein_scope_join(&admin->scope);
-    json_t *report = json_object();
-    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++, sleep_ns(MS_NS)) {
-        admin_keep_report(admin, 100 + i, report);
-        admin_keep_report(admin, 100, report);
-    }
-    for (uint32_t i = 0; i <= ADMIN_NODE_COUNT_MAX; i++)
-        EXPECT_IS(admin_report_of(admin, 100 + i, false) != NULL, i != 1);
-    json_decref(report);
     stop();
 }
 
@@ -279,7 +267,7 @@ HOST_SCENARIO(a_lost_peer)
     SAYS(admin, "list-events types=member", "{'events':[{'type':'member.unhealthy','node':2");
     SAYS(admin, "list-events types=leader", " no longer leads in term ");
     EXPECT_IN(admin->events.last - before, 2, 4);
-    const json_t *silent = json_object_get(admin_report_of(admin, 1, true), "silent");
+    const json_t *silent = admin_figure(admin_report_of(admin, 1, true), FIGURE_SILENT);
     EXPECT(json_array_size(silent) == 1 && json_integer_value(json_array_get(silent, 0)) == 2);
     SAYS(admin, "get-cluster", "there is no leader");
     SAYS(admin, "get-cluster", "1 of 2 voters");

@@ -27,7 +27,7 @@ stop(void)
     replicas_stop_all();
 }
 
-static const json_t *
+static const struct node_report *
 next_report(void)
 {
     const uint64_t count = admin->history.count;
@@ -59,27 +59,28 @@ HOST_SCENARIO(usage)
             0);
     sleep_ns(5 * SECOND_NS);
     start(&options);
-    const json_t *report = next_report();
-    EXPECT_IN(admin_integer(report, "uptime_seconds"), 0, 1);
+    const struct node_report *report = next_report();
+    EXPECT_IN(report_number(report, FIGURE_UPTIME_SECONDS), 0, 1);
     for (int i = 0; i < 20; i++)
         EXPECT(replicas_write(1, SECOND_NS) > 0);
     skein_histogram_record_n(histograms[0], 100000, 980);
     skein_histogram_record_n(histograms[1], 10 * MS_NS, 15);
     skein_histogram_record_n(histograms[1], SECOND_NS, 5);
     report = next_report();
-    EXPECT_IN(admin_integer(report, "requests_per_second"), 19, 22);
-    EXPECT_IN(admin_integer(report, "p50_us"), 98, 110); /* interpolated */
-    EXPECT_IN(admin_integer(report, "p99_us"), 8388, 10486);
-    EXPECT_IN(admin_integer(report, "p999_us"), 939524, 1073742);
+    EXPECT_IN(report_number(report, FIGURE_REQUESTS_PER_SECOND), 19, 22);
+    EXPECT_IN(report_number(report, FIGURE_P50_US), 98, 110); /* interpolated */
+    EXPECT_IN(report_number(report, FIGURE_P99_US), 8388, 10486);
+    EXPECT_IN(report_number(report, FIGURE_P999_US), 939524, 1073742);
     report = next_report();
-    EXPECT(admin_integer(report, "requests_per_second") == 0 && !json_object_get(report, "p50_us"));
+    EXPECT(report_number(report, FIGURE_REQUESTS_PER_SECOND) == 0 &&
+           !report_has(report, FIGURE_P50_US));
     skein_histogram_record_n(histograms[0], 100, 1);
     skein_histogram_record_n(histograms[0], 1000 * SECOND_NS, 1); /* beyond the highest limit */
     warning = "tired";
     report = next_report();
     warning = NULL;
-    EXPECT_IS(admin_integer(report, "p50_us"), 1);
-    EXPECT_IN(admin_integer(report, "p99_us"), 68000000, 69000000);
+    EXPECT_IS(report_number(report, FIGURE_P50_US), 1);
+    EXPECT_IN(report_number(report, FIGURE_P99_US), 68000000, 69000000);
     SAYS(admin, "get-cluster", "'node 1: tired'");
     SAYS(admin, "get-cluster", "'keys':null,'memory_bytes':null,");
     stop();
@@ -258,12 +259,12 @@ HOST_SCENARIO(a_slow_follower)
 HOST_SCENARIO(own_reports)
 {
     start(NULL);
-    const json_t *report = next_report();
-    EXPECT(admin_integer(report, "applied_index") > 0);
-    EXPECT_IS(json_array_size(json_object_get(report, "certificates")), 0);
+    const struct node_report *report = next_report();
+    EXPECT(report_number(report, FIGURE_APPLIED_INDEX) > 0);
+    EXPECT_IS(json_array_size(admin_figure(report, FIGURE_CERTIFICATES)), 0);
     admin->credentials.tls.authority_expiry_s = 7;
     json_t *wanted = admins_json("[{'port':'http','kind':'authority','expires':7}]");
-    EXPECT(json_equal(json_object_get(next_report(), "certificates"), wanted));
+    EXPECT(json_equal(admin_figure(next_report(), FIGURE_CERTIFICATES), wanted));
     json_decref(wanted);
     stop();
 }
@@ -336,7 +337,7 @@ HOST_SCENARIO(unknown_lag)
     replicas_lead(1);
     admin = admins_open(1, NULL);
     sleep_ns(2 * SECOND_NS);
-    const json_t *lag = json_object_get(next_report(), "lag");
+    const json_t *lag = admin_figure(next_report(), FIGURE_LAG);
     EXPECT(json_object_get(lag, "2") && !json_object_get(lag, "3"));
     stop();
 }

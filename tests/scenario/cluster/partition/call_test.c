@@ -811,7 +811,8 @@ PARTITION_SCENARIO(end_outbound_connections, {1, .manual = true}, SKEIN_PARTITIO
     EXPECT(queue->up && !queue->has_failed);
     partition_map_node(shard->map, holder)->flags = PARTITION_NODE_GONE;
     list_again(shard);
-    partition_note(shard, holder, bytes_borrow("note", 4), (struct bytes){0});
+    (void)mesh_send(shard, holder, &(struct peer_head){MESH_NOTE, shard->node},
+                    bytes_borrow("note", 4), (struct bytes){0}, false);
     sleep_ms(5);
     EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->conn.stream);
     partition_map_node(shard->map, holder)->flags = 0;

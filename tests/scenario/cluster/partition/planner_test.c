@@ -194,10 +194,11 @@ report(void)
         if (one->holder_count)
             partition_reports_put(&led, &own);
     }
-    partition_report_encode(&out, c.room_bytes, &led);
+    partition_report_encode(&out, &led);
     struct wire_reader in = wire_reader_of(out.data, out.count);
-    EXPECT(partition_report_take(&c.reports, &in, c.now_ns += SECOND_NS, &load.room_bytes));
-    EXPECT(wire_done(&in) && load.room_bytes == c.room_bytes && c.reports.count <= c.map->count);
+    EXPECT(partition_report_take(&c.reports, &in, c.now_ns += SECOND_NS));
+    load.room_bytes = c.room_bytes;
+    EXPECT(wire_done(&in) && c.reports.count <= c.map->count);
     partition_load_fill(&load, c.map, &c.reports, c.now_ns);
     for (struct partition *one = c.map->partitions; one < end_of(c.map); one++) {
         const struct partition_measure *got = &load.measures[one - c.map->partitions];

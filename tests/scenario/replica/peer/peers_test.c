@@ -5,6 +5,7 @@
  */
 #include "tests/scenario/fixture/replicas.h"
 
+#include "peer/shortage.h"
 #include "replica/control.h"
 #include "replica/peer/claim.h"
 #include "replica/reconfig/steer.h"
@@ -87,6 +88,22 @@ REPLICA_SCENARIO(full_inbox, 2)
     bytes_unref(&message);
 }
 
+static void
+report_shortage(struct replica *replica, uint8_t reasons)
+{
+    if (shortage_publish(reports_of(replica->host->link), (struct shortage_report){reasons}))
+        replica_offer_shortage(replica);
+}
+
+static uint8_t
+peer_shortage(struct replica *replica, uint32_t *out_node)
+{
+    const struct short_node worst =
+        shortage_worst(reports_of(replica->host->link), replica_is_live_voter, replica);
+    *out_node = worst.node;
+    return worst.reasons;
+}
+
 static bool
 is_reported_down(struct test_cluster *cluster, uint64_t node)
 {
@@ -118,14 +135,14 @@ REPLICA_SCENARIO(status_messages, 3)
     EXPECT_HAS(replica_client_format(second, 2, text), "two:7102");
     EXPECT(replica_client_format(first, 9, text)[0] == '\0');
     for (uint8_t shortage = 0; shortage < 3; shortage++) {
-        replica_report_shortage(second, shortage);
+        report_shortage(second, shortage);
         sleep_ms(FIXTURE_TICK_MS + 1);
-        EXPECT(replica_peer_shortage(first, &node) == shortage && (node == 2 || !shortage));
+        EXPECT(peer_shortage(first, &node) == shortage && (node == 2 || !shortage));
     }
     EXPECT(fixture.sent[2][ENVELOPE_BOOTSTRAP].count == before);
     test_cut(cluster, 2);
     EXPECT_IN(fixture_await(cluster, is_reported_down, 2), 4900, 5050);
-    EXPECT(replica_peer_shortage(first, &node) == 0 && !is_reported_down(cluster, 3));
+    EXPECT(peer_shortage(first, &node) == 0 && !is_reported_down(cluster, 3));
     /* A new process is answered at once, and not in its turn. */
     fixture_start(cluster, 2);
     while (is_reported_down(cluster, 2))
@@ -510,11 +527,11 @@ REPLICA_SCENARIO(shortage_of_learners, 2)
 {
     uint32_t node = 0;
     fixture_start_led_by(cluster, 2);
-    replica_report_shortage(fixture_replica(cluster, 1), 1);
+    report_shortage(fixture_replica(cluster, 1), 1);
     sleep_ms(FIXTURE_TICK_MS + 1);
-    EXPECT(replica_peer_shortage(fixture_replica(cluster, 2), &node) == 1 && node == 1);
+    EXPECT(peer_shortage(fixture_replica(cluster, 2), &node) == 1 && node == 1);
     test_change(cluster, REPLICA_DEMOTE, TEST_NODES(1));
-    EXPECT(replica_peer_shortage(fixture_replica(cluster, 2), &node) == 0);
+    EXPECT(peer_shortage(fixture_replica(cluster, 2), &node) == 0);
 }
 
 static bool

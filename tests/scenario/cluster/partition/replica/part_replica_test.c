@@ -285,9 +285,9 @@ poll_the_root(struct skein_partitions *node)
     wire_put_u32(&out, poll.epoch);
     partition_node_encode(&out, &shard->host->options.self);
     wire_put_u8(&out, poll.flags);
-    const struct partition_room room = measure_put_report(shard->host, true, &out);
+    measure_put_partitions(shard->host, true, &out);
     wire_put_u16(&out, 0); /* its rank, and that it has not just started */
-    partition_room_encode(&out, &room);
+    measure_put_space(shard->host, &out);
     struct partition_call call = {
         PARTITION_POLL,
         PARTITION_DIRECTORY,

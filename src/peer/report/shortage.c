@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reads and writes the section REPORT_SHORTAGE of the nodes' reports. */
+#include "base/amount.h"
+#include "peer/report/internal.h"
+#include "skein/shard.h"
+
+struct shortage_report
+shortage_of_report(const struct node_report *report)
+{
+    const int64_t known = SHORT_OF_MEMORY | SHORT_OF_DISK | SHORT_RECLAIMS;
+    return (struct shortage_report){(uint8_t)(report_number(report, FIGURE_SHORTAGE) & known),
+                                    (uint64_t)report_number(report, FIGURE_ROOM_BYTES)};
+}
+
+/* A node without a shortage or a limit has an empty section, which costs no messages. */
+void
+shortage_to_report(struct shortage_report shortage, struct node_report *report)
+{
+    if (shortage.reasons)
+        report_put_number(report, FIGURE_SHORTAGE, shortage.reasons);
+    if (shortage.room_bytes)
+        report_put_number(report, FIGURE_ROOM_BYTES,
+                          (int64_t)amount_min(shortage.room_bytes, INT64_MAX));
+}
+
+struct shortage_report
+shortage_published(const struct reports *reports)
+{
+    return shortage_of_report(&reports->entries[0]->report);
+}
+
+bool
+shortage_publish(struct reports *reports, struct shortage_report own)
+{
+    /* Writes measure often, and rarely find a change. */
+    const struct shortage_report before = shortage_published(reports);
+    if (own.reasons == before.reasons && own.room_bytes == before.room_bytes)
+        return false;
+    struct node_report figures = {0};
+    shortage_to_report(own, &figures);
+    return reports_publish(reports, REPORT_SHORTAGE, &figures);
+}
+
+static bool
+counts(const struct report_entry *entry, shortage_filter *filter, const void *arg)
+{
+    return skein_now_ns() < entry->shortage.until_ns && (!filter || filter(arg, entry->node));
+}
+
+struct short_node
+shortage_worst(const struct reports *reports, shortage_filter *filter, const void *arg)
+{
+    struct short_node worst = {0};
+    for (uint32_t i = 1, count = reports->count; i < count; i++) {
+        const struct report_entry *entry = reports->entries[i];
+        uint8_t reasons = entry->shortage.reasons;
+        if (reasons && counts(entry, filter, arg))
+            worst = short_node_worse(worst, (struct short_node){reasons, entry->node});
+    }
+    return worst;
+}
+
+uint64_t
+shortage_least_room(const struct reports *reports, shortage_filter *filter, const void *arg)
+{
+    uint64_t least_bytes = UINT64_MAX;
+    for (uint32_t i = 1, count = reports->count; i < count; i++) {
+        const struct report_entry *entry = reports->entries[i];
+        uint64_t bytes = entry->shortage.room_bytes;
+        if (bytes && bytes < least_bytes && counts(entry, filter, arg))
+            least_bytes = bytes;
+    }
+    return least_bytes;
+}
