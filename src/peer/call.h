@@ -22,7 +22,7 @@
 struct peer_node;
 
 enum peer_delivery {
-    /* The request is sent again whenever it may have been lost, until the call's deadline. */
+    /* The request is sent again whenever a connection has broken, until the call's deadline. */
     PEER_IDEMPOTENT,
     /* The request is sent once, and the caller gives up on a node that stops answering. */
     PEER_AT_MOST_ONCE,

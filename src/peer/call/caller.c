@@ -5,7 +5,7 @@
  *
  *   UNSENT --there is a connection--> SENT --a reply, or the caller gives up--> ENDED
  *      ^-- only if it is idempotent: --+
- *          it may have been lost
+ *        a connection has broken
  *
  * A target takes the first reply from its node, whichever copy of the request that answers.
  */
@@ -36,8 +36,7 @@ struct target {
     uint64_t since_ns;
     uint64_t send_ns; /* the time of the next attempt, while it is TARGET_UNSENT */
     struct backoff backoff;
-    /* A connection has broken, or the node has been silent, since the request was sent. */
-    bool may_be_lost;
+    bool may_be_lost; /* a connection has broken since the request was sent */
 };
 
 struct caller {
@@ -90,14 +89,7 @@ try_to_send(struct caller *caller, struct target *target, uint64_t now_ns)
     }
 }
 
-static void
-send_again(struct caller *caller, struct target *target)
-{
-    skein_assert(is_idempotent(caller) && target->state == TARGET_SENT);
-    target->state = TARGET_UNSENT;
-}
-
-/* ---- waiting ---- */
+/* ---- waiting for a request that is sent at most once ---- */
 
 /* Gathers evidence on whether an overdue node answers at all. **Returns** when to do so again. */
 static uint64_t
@@ -107,22 +99,6 @@ probe(const struct peer_path *path, const struct target *target, uint64_t now_ns
         peer_path_probe(path, now_ns);
     return amount_min(now_ns + path->tick_ns,
                       peer_table_await(path->table, path->node, target->since_ns));
-}
-
-/* A node that has been silent may have missed the request, or been unable to reply. The request is
- * repeated only once the node answers again, so that no copies pile up for a node that hangs. */
-static uint64_t
-watch_idempotent(struct caller *caller, struct target *target, const struct peer_path *path,
-                 uint64_t now_ns)
-{
-    if (target->state == TARGET_UNSENT)
-        return SKEIN_NEVER;
-    uint64_t look_ns = probe(path, target, now_ns);
-    if (peer_path_is_silent(path, now_ns))
-        target->may_be_lost = true;
-    else if (target->may_be_lost)
-        send_again(caller, target);
-    return look_ns;
 }
 
 /* Whether waiting any longer is useless, whatever the call's patience. */
@@ -140,8 +116,7 @@ is_hopeless(const struct caller *caller, const struct target *target, const stru
 }
 
 static uint64_t
-watch_at_most_once(struct caller *caller, struct target *target, const struct peer_path *path,
-                   uint64_t now_ns)
+watch(struct caller *caller, struct target *target, const struct peer_path *path, uint64_t now_ns)
 {
     const struct peer_call *call = caller->call;
     uint64_t look_ns = probe(path, target, now_ns);
@@ -162,6 +137,8 @@ watch_at_most_once(struct caller *caller, struct target *target, const struct pe
     return amount_min(look_ns, now_ns + patience_ns - waited_ns);
 }
 
+/* ---- the caller's fiber ---- */
+
 /* Does what is due for @target. **Returns** when more will be due. */
 static uint64_t
 step(struct caller *caller, struct target *target, uint64_t now_ns)
@@ -173,16 +150,12 @@ step(struct caller *caller, struct target *target, uint64_t now_ns)
     const uint32_t node = target->reply->node;
     uint64_t due_ns = SKEIN_NEVER;
     struct peer_path path;
-    if (node == caller->calls->shard->node->number) {
-        /* Nothing is lost on the way to this node itself. */
-    } else if (!call_path_to(caller->calls, node, caller->call->service, &path)) {
-        /* The node is unknown here, or this node is stopping. */
-        if (!is_idempotent(caller))
-            give_up(caller, target);
-    } else if (is_idempotent(caller)) {
-        due_ns = watch_idempotent(caller, target, &path, now_ns);
-    } else {
-        due_ns = watch_at_most_once(caller, target, &path, now_ns);
+    /* An idempotent call waits until its deadline, and this node needs no watching. */
+    if (!is_idempotent(caller) && node != caller->calls->shard->node->number) {
+        if (call_path_to(caller->calls, node, caller->call->service, &path))
+            due_ns = watch(caller, target, &path, now_ns);
+        else
+            give_up(caller, target); /* the node is unknown here, or this node is stopping */
     }
     return target->state == TARGET_UNSENT ? amount_min(due_ns, target->send_ns) : due_ns;
 }
@@ -254,7 +227,7 @@ note_loss(struct pending_call *pending, void *node)
         return;
     target->may_be_lost = true;
     if (is_idempotent(caller))
-        send_again(caller, target);
+        target->state = TARGET_UNSENT;
     pending_wake(pending);
 }
 

@@ -230,7 +230,8 @@ PARTITION_SCENARIO(call_a_move_off, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 static void
 set_stopping(uint32_t number, bool is_stopping)
 {
-    partitions_of(number)->shards[0]->stopping = is_stopping;
+    struct partition_shard *shard = partitions_of(number)->shards[0];
+    shard->stopping = shard->serving.cancelled = is_stopping;
 }
 
 PARTITION_SCENARIO(doubt_reports, {2, .manual = true}, SKEIN_PARTITION_RANGES)
