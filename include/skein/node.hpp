@@ -267,7 +267,13 @@ public:
         skein_caller caller = caller_for({});
         caller.session = session;
         caller.sequence = sequence;
+        SKEIN_LOCAL_ARENA(arena);
+        caller.arena = &arena;
         const int rc = skein_typed_transact(&caller, call, &run, deadline_ns);
+        if (caller.status != 0)
+            throw http_error(caller.status, caller.refusal, caller.field);
+        if (caller.refusal)
+            throw call_error(rc, caller.refusal);
         if (rc < 0 && rc == thrown_code)
             std::rethrow_exception(thrown);
         detail::check(rc);
@@ -378,8 +384,8 @@ public:
         return node<Machine>::template submit<Answer>(caller_, query, false);
     }
 
-    // Adds a command to the commit. If its `apply` throws, the transaction fails with a call_error
-    // that has the code -SKEIN_EREFUSED.
+    // Adds a command to the commit. If its `apply` throws, the transaction has no effect, and throws
+    // as node::write would.
     template <class Command> void write(const Command &command)
     {
         static_assert(detail::is_among<Command, typename Machine::commands>,

@@ -233,6 +233,7 @@ struct skein_caller {
     const char *cursor;
     int status;          /* of a refusal with a status, and otherwise 0 */
     const char *refusal; /* its reason, or NULL if the machine has not refused */
+    const char *field;   /* with a reason, the field that a machine in C++ has blamed, or "" */
 
     struct skein_transaction *transaction; /* set by skein_typed_transact */
     uint64_t reserved[4];
@@ -275,7 +276,7 @@ int skein_typed_list(struct skein_caller *caller, const struct skein_type *type,
  * as skein_partitions_transact_once. Within it, skein_typed_call adds to the transaction, and a
  * command takes SKEIN_NO_REPLY. The machine needs `routed_by`, and the node `transaction_edition`.
  * Without a deadline, the call waits as skein_typed_list does.
- * **Returns** as those functions.
+ * **Returns** as those functions, or as skein_typed_call if a command refuses.
  */
 int skein_typed_transact(struct skein_caller *caller,
                          int (*body)(struct skein_caller *caller, void *arg), void *arg,

@@ -298,8 +298,8 @@ void transactions_are_whole(const skein::node<Bank> &node)
                 attempt.write(Deposit{payer, -cents});
                 return cents == 3 ? throw std::logic_error("not three") : before;
             });
-        } catch (const skein::call_error &error) {
-            return skein_error_name(error.code());
+        } catch (const skein::http_error &error) {
+            return std::to_string(error.status()) + " " + error.what();
         } catch (const std::logic_error &error) {
             return error.what();
         }
@@ -307,7 +307,7 @@ void transactions_are_whole(const skein::node<Bank> &node)
     const uint64_t session = node.open_session(60000);
     for (int repeat = 0; repeat < 2; repeat++)
         node.transact_once(session, 1, [&](auto &attempt) { attempt.write(Deposit{payer, 5}); });
-    expect_same(move(6), "EREFUSED");
+    expect_same(move(6), "409 too little");
     expect_same(move(3), "not three");
     expect_same(move(4), "[]");
     expect_same(move(1), "[4]");

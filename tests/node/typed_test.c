@@ -140,6 +140,8 @@ the_client_gets_the_status(const char *cursor)
     request.url = "http://127.0.0.1/pay";
     EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 402);
     EXPECT(is(reply, "{\"error\":\"shelf web costs money\"}"));
+    request.url = "http://127.0.0.1/bad"; /* the machine's mistake, and not the client's */
+    EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 500);
     request.url = "http://127.0.0.1/two";
     EXPECT(skein_sim_fetch(&request, reply, sizeof(reply)) == 200 && is(reply, "one"));
     request = (struct skein_http_request){"GET", "http://127.0.0.1/web"};
@@ -205,7 +207,9 @@ transactions_sessions_and_timers(struct skein_caller *caller)
 {
     EXPECT(skein_typed_transact(caller, copy_twice, (char[]){"pay"}, SKEIN_NEVER) ==
            -SKEIN_EREFUSED);
-    EXPECT(is(name_at(caller, "x", 0), "none"));
+    EXPECT(caller->status == 402 && is(caller->refusal, "shelf y costs money"));
+    EXPECT(skein_typed_transact(caller, copy_twice, (char[]){"busy"}, SKEIN_NEVER) == -SKEIN_EBUSY);
+    EXPECT(caller->status == 0 && is(name_at(caller, "x", 0), "none"));
     EXPECT(skein_typed_transact(caller, copy_twice, (char[]){"ok"}, SKEIN_NEVER) == 0);
     EXPECT(is(name_at(caller, "x", 0), "two") && is(name_at(caller, "y", 0), "ok"));
 

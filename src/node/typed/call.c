@@ -38,6 +38,13 @@ limited(struct skein_node *node, uint64_t deadline_ns)
     return skein_deadline_in(10 * skein_node_peer_timeout_ns(node));
 }
 
+/* A request or a key is made of what the client has sent, so the status for a long one is 413. */
+static int
+blame_length(int rc)
+{
+    return rc == -SKEIN_ETOOBIG ? failure_forget(rc) : rc;
+}
+
 /* Each source file has its own copy of a description, so types are compared by their tags. */
 static const struct skein_typed_handler *
 find_handler(const struct skein_typed_machine *machine, const struct skein_type *type,
@@ -58,7 +65,7 @@ static void
 forget_refusal(struct skein_caller *caller)
 {
     caller->status = 0;
-    caller->refusal = NULL;
+    caller->refusal = caller->field = NULL;
     if (caller->x)
         http_explain_refusal(caller->x, 0, NULL, NULL);
 }
@@ -157,7 +164,7 @@ skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request
         rc = skein_node_wait_understood(node, &framed, request->edition ? request->edition : 1,
                                         deadline_ns);
     if (rc == 0)
-        rc = send_frame(caller, request, &framed, deadline_ns);
+        rc = blame_length(send_frame(caller, request, &framed, deadline_ns));
     wire_writer_deinit(&frame);
     return rc;
 }
@@ -225,16 +232,27 @@ fail_to_read(const struct call *call, int rc, const char *why)
                           "cannot read the reply to %s: %s", handler_name(call->handler), why);
 }
 
+/* A function's own code has only the usual text. Any other text with these codes comes from a row
+ * or a reply that could not be written, which is the server's fault, and belongs in its log. */
 static int
-pass_on(const struct call *call, const struct refusal *refusal)
+record_code(int rc, const char *text)
 {
-    struct skein_caller *caller = call->caller;
+    bool is_explained = strcmp(text, skein_error_text(rc)) != 0;
+    if (rc == -SKEIN_EUNKNOWN && is_explained)
+        return failure_record(rc, FAILURE_MAY_HAVE_ACTED, "%s", text);
+    if (rc == -ENOTRECOVERABLE || (rc == -SKEIN_EINVALID && is_explained))
+        return failure_record(rc, 0, "%s", text);
+    return rc;
+}
+
+static int
+pass_on(struct skein_caller *caller, const struct refusal *refusal)
+{
     caller->status = refusal->status;
     caller->refusal = refusal->text;
-    if (refusal->status < 400 || refusal->status > 599) {
-        int rc = refusal->code < 0 ? refusal->code : -SKEIN_EREFUSED;
-        return rc == -ENOTRECOVERABLE ? failure_record(rc, 0, "%s", refusal->text) : rc;
-    }
+    caller->field = refusal->field;
+    if (refusal->status < 400 || refusal->status > 599)
+        return record_code(refusal->code < 0 ? refusal->code : -SKEIN_EREFUSED, refusal->text);
     if (caller->x)
         http_explain_refusal(caller->x, refusal->status, refusal->text, refusal->field);
     return -SKEIN_EREFUSED;
@@ -252,7 +270,7 @@ read_reply(const struct call *call, struct skein_bytes text, const struct skein_
         rc = skein_struct_read(SKEIN_AS(refusal, &refusal), SKEIN_ENCODING_RECORD, text.data + 1,
                                text.count - 1, call->arena, &error);
         if (rc == 0)
-            return pass_on(call, &refusal);
+            return pass_on(call->caller, &refusal);
     } else if (type) {
         rc = skein_struct_read(type, out_value, SKEIN_ENCODING_RECORD, text.data, text.count,
                                call->arena, &error);
@@ -454,13 +472,16 @@ struct transaction {
     struct skein_caller *caller;
     int (*body)(struct skein_caller *caller, void *arg);
     void *arg;
+    struct wire_writer refusal; /* the reply of the command that has ended it */
 };
 
 static int
 run_body(struct skein_transaction *attempt, void *arg)
 {
-    const struct transaction *transaction = arg;
+    struct transaction *transaction = arg;
     struct skein_caller *caller = transaction->caller;
+    transaction->refusal.count = 0;
+    partition_transaction_keep_refusal(attempt, &transaction->refusal);
     caller->transaction = attempt;
     int rc = transaction->body(caller, transaction->arg);
     caller->transaction = NULL;
@@ -468,6 +489,21 @@ run_body(struct skein_transaction *attempt, void *arg)
     if (rc != -SKEIN_EREFUSED)
         forget_refusal(caller);
     return rc;
+}
+
+/* Ends the transaction as the refusing command would have ended a call of its own. */
+static int
+pass_on_reply(struct skein_caller *caller, const struct wire_writer *reply)
+{
+    struct skein_arena of_exchange =
+        caller->x ? skein_http_arena(caller->x) : (struct skein_arena){0};
+    struct refusal refusal;
+    forget_refusal(caller);
+    if (!(caller->arena || caller->x) || reply->data[0] != '!' ||
+        skein_struct_read(SKEIN_AS(refusal, &refusal), SKEIN_ENCODING_RECORD, reply->data + 1,
+                          reply->count - 1, caller->arena ? caller->arena : &of_exchange, NULL) < 0)
+        return -SKEIN_EREFUSED;
+    return pass_on(caller, &refusal);
 }
 
 int
@@ -481,8 +517,13 @@ skein_typed_transact(struct skein_caller *caller,
     struct skein_node *node = caller_node(caller);
     struct skein_partitions *partitions = skein_node_partitions(node);
     deadline_ns = limited(node, deadline_ns);
-    if (caller->session == 0)
-        return skein_partitions_transact(partitions, run_body, &transaction, deadline_ns);
-    return skein_partitions_transact_once(partitions, caller->session, caller->sequence, run_body,
-                                          &transaction, deadline_ns);
+    int rc = caller->session == 0
+                 ? skein_partitions_transact(partitions, run_body, &transaction, deadline_ns)
+                 : skein_partitions_transact_once(partitions, caller->session, caller->sequence,
+                                                  run_body, &transaction, deadline_ns);
+    rc = blame_length(rc);
+    if (rc == -SKEIN_EREFUSED && transaction.refusal.count > 0)
+        rc = pass_on_reply(caller, &transaction.refusal);
+    wire_writer_deinit(&transaction.refusal);
+    return rc;
 }

@@ -108,7 +108,9 @@ step_of(struct skein_step *user)
 static bool
 has_succeeded(struct step *step, int rc)
 {
-    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+    if (rc == -SKEIN_EINVALID && !step->writes)
+        step_fail(step, rc, "a query or next_timer_ms has tried to change a row or emit a record");
+    else if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         step_fail(step, rc, skein_error_text(rc));
     return rc >= 0;
 }

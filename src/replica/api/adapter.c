@@ -492,7 +492,8 @@ adapter_next_command(struct wire_reader *in, size_t prefix_bytes, struct bytes *
 
 bool
 adapter_dry_run(struct adapted *adapted, const struct replica_command *at, struct bytes commands,
-                size_t prefix_bytes, struct table_guard *guard, adapter_aim_fn *aim)
+                size_t prefix_bytes, struct table_guard *guard, adapter_aim_fn *aim,
+                struct wire_writer *last_reply)
 {
     struct wire_reader in = wire_reader_of(commands.data, commands.count);
     struct replica_command command = *at;
@@ -503,7 +504,9 @@ adapter_dry_run(struct adapted *adapted, const struct replica_command *at, struc
     while (adapter_may_go_on(guard) && adapter_next_command(&in, prefix_bytes, &command.data)) {
         if (aim)
             aim(adapted, command.data, guard);
-        run_apply(adapted, &command, NULL);
+        if (last_reply)
+            last_reply->count = 0;
+        run_apply(adapted, &command, last_reply);
     }
     guard_end(adapted, guard, at->time_ms);
     adapted->is_in_trial = false;
@@ -520,7 +523,7 @@ adapter_try(struct adapted *adapted, const struct replica_command *query, struct
     if (!adapted->adapter->is_table)
         return must_not_grow ? UNDO_SHORTAGE : UNDO_NONE;
     guard->is_trial = true;
-    bool grows = adapter_dry_run(adapted, query, commands, 0, guard, aim);
+    bool grows = adapter_dry_run(adapted, query, commands, 0, guard, aim, NULL);
     if (adapter_undo_cause(guard) != UNDO_NONE)
         return adapter_undo_cause(guard);
     return must_not_grow && grows ? UNDO_SHORTAGE : UNDO_NONE;

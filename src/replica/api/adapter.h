@@ -327,10 +327,11 @@ enum undo_cause adapter_try(struct adapted *adapted, const struct replica_comman
                             adapter_aim_fn *aim);
 
 /* adapter_dry_run - the core of adapter_try, for a table and at the place in the log of @at. Each
- * command has a prefix of @prefix_bytes. **Returns** whether they add data. */
+ * command has a prefix of @prefix_bytes. @last_reply, which may be NULL, gets the reply of the
+ * last command that has run. **Returns** whether they add data. */
 bool adapter_dry_run(struct adapted *adapted, const struct replica_command *at,
                      struct bytes commands, size_t prefix_bytes, struct table_guard *guard,
-                     adapter_aim_fn *aim);
+                     adapter_aim_fn *aim, struct wire_writer *last_reply);
 
 /* ---- adapter_trial.c, only for a table ---- */
 

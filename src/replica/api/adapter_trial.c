@@ -158,7 +158,7 @@ adapter_prepare_record(struct adapted *adapted, const struct replica_command *lo
     guard->changes = &changes;
     guard->lookups = &lookups;
     bool grows = adapter_dry_run(adapted, lock, record->commands,
-                                 adapted->adapter->command_prefix.count, guard, aim);
+                                 adapted->adapter->command_prefix.count, guard, aim, NULL);
     enum undo_cause cause = adapter_undo_cause(guard);
     if (cause == UNDO_NONE && !lock_trial_rows(adapted, locks, record, guard, lock_of))
         cause = UNDO_LOCKED_ROW;

@@ -162,6 +162,19 @@ partition_table_query(struct adapted *adapted, const struct replica_command *que
         adapter_mark_answer(&rule.guard, reply, reply_at);
 }
 
+/* A trial keeps no replies, so the commands run once more, at the same place in the log. */
+static void
+put_refusal(struct adapted *adapted, const struct replica_command *query, struct bytes commands,
+            struct wire_writer *out)
+{
+    struct slot_rule rule = {.guard.is_trial = true};
+    struct wire_writer refusal = {0};
+    (void)adapter_dry_run(adapted, query, commands, 0, &rule.guard, aim_write, &refusal);
+    if (adapter_undo_cause(&rule.guard) == UNDO_WANTED && refusal.count > 0)
+        wire_put_raw(out, refusal.data, refusal.count);
+    wire_writer_deinit(&refusal);
+}
+
 void
 partition_table_try(struct adapted *adapted, const struct replica_command *query,
                     struct wire_writer *reply)
@@ -172,9 +185,13 @@ partition_table_try(struct adapted *adapted, const struct replica_command *query
     const struct bytes commands = bytes_borrow(query->data.data + 2, query->data.count - 2);
     bool must_not_grow = query->data.data[1] != 0;
     enum undo_cause cause;
-    if (!adapter_recall_trial(query->record, must_not_grow, &cause))
+    bool is_recalled = adapter_recall_trial(query->record, must_not_grow, &cause);
+    if (!is_recalled)
         cause = adapter_try(adapted, query, commands, must_not_grow, &rule.guard, aim_write);
     wire_put_u8(reply, (uint8_t)cause);
+    /* Release 0.10.0 accepts only the cause, but no trial is kept while a node runs it. */
+    if (is_recalled && cause == UNDO_WANTED && adapted->adapter->extras.schema)
+        put_refusal(adapted, query, commands, reply);
 }
 
 /* ---- transactions ---- */

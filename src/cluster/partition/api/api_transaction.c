@@ -42,7 +42,8 @@ struct skein_transaction {
     skein_transaction_fn *body;
     void *arg;
     uint64_t session, sequence;
-    int result; /* the return value of the transaction's body */
+    int result;                  /* the return value of the transaction's body */
+    struct wire_writer *refusal; /* of partition_transaction_keep_refusal, or NULL */
     struct activity_measure measure;
 
     /* The current attempt. */
@@ -184,6 +185,12 @@ partition_transaction_reply(const struct skein_transaction *transaction)
     return reply;
 }
 
+void
+partition_transaction_keep_refusal(struct skein_transaction *transaction, struct wire_writer *out)
+{
+    transaction->refusal = out;
+}
+
 int
 skein_transaction_write(struct skein_transaction *transaction, const void *command, size_t count)
 {
@@ -250,9 +257,11 @@ judge_trials(struct skein_transaction *transaction)
     for (size_t i = 0; i < transaction->trial_count; i++) {
         const struct trial *trial = &transaction->trials[i];
         const struct bytes reply = txn_take_reply(trial->part);
-        if (reply.count != 1)
+        if (reply.count == 0)
             return -SKEIN_EPROTO;
         enum undo_cause cause = reply.data[0];
+        if (cause == UNDO_WANTED && transaction->refusal)
+            wire_put_raw(transaction->refusal, reply.data + 1, reply.count - 1);
         /* Only a trial shows which rows it needs, so the next attempt queues for all of them. */
         if (cause == UNDO_LOCKED_ROW)
             txn_want(trial->part, TXN_ALL, true);

@@ -27,7 +27,8 @@ enum command_kind {
      * -> u8 enum partition_load_verdict. A list is a u32 count and its bytes. */
     COMMAND_LOAD,
     /* A query that applies a user's commands to a table, and undoes them:
-     * u8 whether they must add no data | (list with a command)* -> u8 enum undo_cause */
+     * u8 whether they must add no data | (list with a command)*
+     * -> u8 enum undo_cause | for a typed machine's UNDO_WANTED, the refusing command's reply */
     COMMAND_TRY,
     /* A user's query, whose reply ends with adapter_put_place. */
     COMMAND_PLACED,
@@ -67,6 +68,10 @@ uint64_t partition_scope_hash(const struct adapter *adapter, const void *key, si
 /* partition_transaction_reply - the whole reply of the last skein_transaction_read, which must have
  * succeeded. It is borrowed until the body returns. */
 struct bytes partition_transaction_reply(const struct skein_transaction *transaction);
+/* partition_transaction_keep_refusal - in a body, have the reply of a typed command that refuses
+ * its trial appended to @out, which must outlive the transaction. */
+void partition_transaction_keep_refusal(struct skein_transaction *transaction,
+                                        struct wire_writer *out);
 /* partition_transaction_abandon - in a body, end the transaction with @status. Unlike the body's
  * result, that is not recorded in a session. */
 void partition_transaction_abandon(struct skein_transaction *transaction, int status);
