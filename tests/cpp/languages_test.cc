@@ -337,7 +337,8 @@ int node_main(skein_sim *, uint32_t number, void *)
     skein_typed_setup in_c;
     if (describe_in_c(&in_c) < 0)
         return 1;
-    expect_same(in_c.extras.schema, in_cpp.extras.schema);
+    const string schema = in_c.extras.schema; // only C has names for the parts of keys
+    expect_same(schema.substr(0, schema.find("\npart.") + 1), in_cpp.extras.schema);
     string flags[] = {"--node=" + std::to_string(number), "--preset=testing", "--data=data",
                       "--partitions=2", "--allow-plaintext",
                       "--peers=1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101"};

@@ -9,6 +9,7 @@
 
 #define IS_NEW 1
 #include "base/assert.h"
+#include "cluster/admin/schema.h"
 #include "skein/feed.h"
 #include "skein/sim_http.h"
 #include "tests/node/sites.h"
@@ -543,7 +544,39 @@ the_schema_has_capacities_and_enumerators(void **state)
     char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(skein_typed_init(&setup, &old_shop, NULL, why), 0);
     assert_memory_equal(setup.extras.schema, sample, strlen(sample));
+    assert_non_null(strstr(setup.extras.schema, "\npart.items.shelf at 0\npart.items.rank at 1\n"));
     skein_typed_deinit(&setup);
+}
+
+struct debt {
+    const char *from, *to;
+};
+struct credit {
+    const char *from, *to;
+};
+SKEIN_STRUCT(debt, SKEIN_MEMBER(from), SKEIN_MEMBER(to))
+SKEIN_STRUCT(credit, SKEIN_MEMBER(to), SKEIN_MEMBER(from))
+
+static void
+the_parts_of_a_key_keep_their_order(void **state)
+{
+    const struct skein_typed_table tables[] = {{"owed", skein_type_of_debt, skein_type_of_place},
+                                               {"owed", skein_type_of_credit, skein_type_of_place}};
+    struct skein_typed_setup setups[2];
+    struct bytes schemas[2];
+    char why[SKEIN_WHY_BYTES_MAX];
+    for (size_t i = 0; i < 2; i++) {
+        const struct skein_typed_machine machine = {"a", old_shop.requests,
+                                                    SKEIN_TABLES(&tables[i])};
+        assert_int_equal(skein_typed_init(&setups[i], &machine, NULL, why), 0);
+        schemas[i] = bytes_borrow(setups[i].extras.schema, strlen(setups[i].extras.schema));
+    }
+    assert_true(schema_reads(schemas[0], schemas[0], why));
+    assert_false(schema_reads(schemas[1], schemas[0], why));
+    assert_string_equal(
+        why, "part.owed.from was \"at 0\" and is now \"at 1\"; keep the order of a key's parts");
+    skein_typed_deinit(&setups[0]);
+    skein_typed_deinit(&setups[1]);
 }
 
 int
@@ -551,6 +584,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_wrong_machine_does_not_start),
                                        cmocka_unit_test(the_schema_has_capacities_and_enumerators),
+                                       cmocka_unit_test(the_parts_of_a_key_keep_their_order),
                                        cmocka_unit_test(keys_have_fixed_bytes),
                                        cmocka_unit_test(one_node_serves_requests),
                                        cmocka_unit_test(a_feed_has_the_changed_rows),

@@ -149,6 +149,12 @@ is_of_removed_query(struct bytes own, struct bytes path)
     return !find(own, bytes_borrow(path.data, (size_t)(name.data - path.data) + name.count), &line);
 }
 
+static bool
+names_key_part(struct bytes path)
+{
+    return take_prefix(&path, "part.");
+}
+
 static struct bytes
 parent_of(struct bytes path)
 {
@@ -160,8 +166,10 @@ bool
 schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct line old, new;
+    /* In C++ a key is a tuple, whose parts have no names. */
+    const bool names_parts = memmem(own.data, own.count, "\npart.", strlen("\npart.")) != NULL;
     for (struct bytes rest = earlier; take_line(&rest, &old);) {
-        if (is_of_removed_query(own, old.path))
+        if (is_of_removed_query(own, old.path) || (names_key_part(old.path) && !names_parts))
             continue;
         if (!find(own, old.path, &new)) {
             snprintf(out_why, SKEIN_WHY_BYTES_MAX,
@@ -169,9 +177,10 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
             return false;
         }
         if (!type_reads(new.type, old.type) || new.capacity < old.capacity) {
-            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
-                     "%.*s was \"%.*s\" and is now \"%.*s\"; keep the type, and add a new name",
-                     SHOWN(old.path), SHOWN(old.declared), SHOWN(new.declared));
+            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s was \"%.*s\" and is now \"%.*s\"; %s",
+                     SHOWN(old.path), SHOWN(old.declared), SHOWN(new.declared),
+                     names_key_part(old.path) ? "keep the order of a key's parts"
+                                              : "keep the type, and add a new name");
             return false;
         }
     }

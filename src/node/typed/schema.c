@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Checks a machine, and writes its schema for cluster/admin/schema.c. The lines are in the order of
- * skein/detail/callbacks.hpp, because nodes with equal schemas need not examine their requests.
+ * skein/detail/callbacks.hpp, and are followed by those that only C has.
  */
 #include "node/typed/typed.h"
 
@@ -262,6 +262,20 @@ add_tables(struct schema *schema)
     require(schema, has_rows, "add the `feed_rows` to the machine's `tables`");
 }
 
+/* A key is stored without names, so two parts of one type could change places unnoticed. */
+static void
+add_part_names(struct schema *schema)
+{
+    for (const struct skein_typed_table *const *at = schema->machine->tables; at && *at; at++) {
+        const struct skein_type *key = (*at)->key();
+        for (size_t i = 0; i < key->count; i++) {
+            enter_root(schema, "part", (*at)->name);
+            enter(schema, schema->path.count, field_name(&key->fields[i]));
+            add_line(schema, false, "at %zu", i);
+        }
+    }
+}
+
 int
 typed_describe(const struct skein_typed_machine *machine, struct wire_writer *out,
                char out_why[SKEIN_WHY_BYTES_MAX])
@@ -287,6 +301,7 @@ typed_describe(const struct skein_typed_machine *machine, struct wire_writer *ou
         add_struct(&schema, machine->record(), false, NULL);
     if (machine->feed_rows)
         add_line(&schema, false, "rows of %.100s", machine->feed_rows->name);
+    add_part_names(&schema);
     wire_put_u8(out, 0);
     wire_writer_deinit(&schema.path);
     return out_why[0] ? -SKEIN_EINVALID : 0;
