@@ -337,6 +337,49 @@ run_rows(struct skein_sim *sim, uint32_t number, void *arg)
     return skein_sleep(SKEIN_NEVER);
 }
 
+/* ---- a listing's memory ---- */
+
+SKEIN_PAGE(names, clear)
+
+/* Every partition answers with ten long names. */
+static int
+list_names(struct skein_step *step, const struct list *list, struct names *names)
+{
+    char *text = memset(skein_arena_alloc(step->arena, 1000), 'x', 1000);
+    text[999] = '\0';
+    names->items = skein_arena_alloc(step->arena, 10 * sizeof(*names->items));
+    for (; names->count < 10; names->count++)
+        names->items[names->count].shelf = text + names->count;
+    return list->after.rank;
+}
+
+static const struct skein_typed_machine shop_with_names = {
+    .name = "shop",
+    .requests = SKEIN_REQUESTS(SKEIN_QUERY(list, names, list_names)),
+    .routed_by = "shelf"};
+
+static int
+run_names(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct shop shop = {{sim, number}};
+    struct list list = {0};
+    struct names names;
+    EXPECT(open_shop(&shop, &shop_with_names, NULL, ALONE "--data a --partitions 4") == 0);
+    await_partitions(&shop.site, 4);
+    shop.arena.bytes_max = 12000;
+    EXPECT(skein_typed_list(&shop.caller, SKEIN_AS(list, &list), SKEIN_AS(names, &names), 1, 10,
+                            SOON) == 0 &&
+           names.count == 10 && strlen(names.items[3].shelf) == 990 &&
+           strlen(names.items[9].shelf) == 992);
+    list.after.rank = 403;
+    EXPECT(skein_typed_list(&shop.caller, SKEIN_AS(list, &list), SKEIN_AS(names, &names), 1, 10,
+                            SOON) == -SKEIN_EREFUSED &&
+           shop.caller.status == 403);
+    close_shop(&shop);
+    done_count++;
+    return skein_sleep(SKEIN_NEVER);
+}
+
 /* ---- an upgrade ---- */
 
 static void
@@ -441,6 +484,12 @@ static void
 requests_wait_for_an_older_node(void **state)
 {
     simulate(3, run_upgrade);
+}
+
+static void
+a_listing_keeps_only_one_page(void **state)
+{
+    simulate(1, run_names);
 }
 
 static void
@@ -587,6 +636,7 @@ main(void)
                                        cmocka_unit_test(the_parts_of_a_key_keep_their_order),
                                        cmocka_unit_test(keys_have_fixed_bytes),
                                        cmocka_unit_test(one_node_serves_requests),
+                                       cmocka_unit_test(a_listing_keeps_only_one_page),
                                        cmocka_unit_test(a_feed_has_the_changed_rows),
                                        cmocka_unit_test(requests_wait_for_an_older_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/mem.h"
 #include "base/text/decimal.h"
 #include "cluster/partition/api/commands.h"
 #include "core/failure.h"
@@ -331,18 +332,20 @@ skein_typed_reply(struct skein_caller *caller, int status, const struct skein_ty
 
 /* ---- listings ---- */
 
+/* An item that may yet be displaced. Its text follows its key, in a block of its own. */
 struct entry {
-    const uint8_t *key;
-    size_t key_bytes;
-    const void *item;
+    char *key;
+    size_t key_bytes, text_bytes;
 };
 
+/* Only the final items go to the caller's arena, which could not free the others. So the memory
+ * does not grow with the number of partitions. */
 struct listing {
     struct call call;
     const struct skein_type *page_type;
     size_t part_count;
     struct entry *entries; /* the first items so far, in order */
-    size_t count, limit;
+    size_t count, capacity, limit;
     int rc;
 };
 
@@ -356,49 +359,81 @@ compare_entries(const void *a, const void *b)
 }
 
 static int
-set_entry(struct listing *listing, const void *item, struct wire_writer *key,
-          struct entry *out_entry)
+read_item(const struct listing *listing, const char *text, size_t bytes, struct skein_arena *arena,
+          void *out_item)
 {
+    struct skein_json_error error;
+    int rc = skein_struct_read(listing->page_type->fields->type(), out_item, SKEIN_ENCODING_RECORD,
+                               text, bytes, arena, &error);
+    return rc < 0 ? fail_to_read(&listing->call, rc, error.text) : 0;
+}
+
+static int
+add_entry(struct listing *listing, struct skein_json_value text, struct wire_writer *key)
+{
+    const struct skein_type *type = listing->page_type->fields->type();
+    SKEIN_LOCAL_ARENA(arena);
+    void *item = skein_arena_alloc(&arena, type->bytes);
+    int rc = item ? read_item(listing, text.text, text.bytes, &arena, item) : -SKEIN_ENOMEM;
+    if (rc < 0)
+        return rc;
     key->count = 0;
-    bool is_whole =
-        key_put_parts(key, listing->page_type->fields->type(), item, listing->part_count, SIZE_MAX);
+    bool is_whole = key_put_parts(key, type, item, listing->part_count, SIZE_MAX);
     skein_assert(is_whole); /* it was just read */
-    void *copy = skein_arena_alloc(&listing->call.scratch, key->count);
-    if (!copy)
+    char *block = mem_try_alloc(key->count + text.bytes);
+    if (!block)
         return -SKEIN_ENOMEM;
-    *out_entry = (struct entry){memcpy(copy, key->data, key->count), key->count, item};
+    memcpy(mempcpy(block, key->data, key->count), text.text, text.bytes);
+    mem_grow(&listing->entries, &listing->capacity, listing->count, sizeof(struct entry));
+    listing->entries[listing->count++] = (struct entry){block, key->count, text.bytes};
     return 0;
+}
+
+static void
+keep_entries(struct listing *listing, size_t count)
+{
+    while (listing->count > count)
+        mem_free(listing->entries[--listing->count].key);
+}
+
+/* Replaces the checked @page with its array. **Returns** false if that is empty and left out. */
+static bool
+find_items(const struct skein_type *page_type, struct skein_json_value *page)
+{
+    if (page_type->is_wrapper)
+        return true;
+    const char *name = field_name(page_type->fields);
+    for (struct skein_json_value at = {0}; skein_json_next(*page, &at);) {
+        bool is_wanted = at.bytes == strlen(name) + 2 && !memcmp(at.text + 1, name, at.bytes - 2);
+        skein_json_next(*page, &at);
+        if (is_wanted) {
+            *page = at;
+            return true;
+        }
+    }
+    return false;
 }
 
 static int
 merge_page(struct listing *listing, struct skein_bytes text)
 {
-    const struct skein_field *array = listing->page_type->fields;
-    struct skein_arena *scratch = &listing->call.scratch;
-    char *page = skein_arena_alloc(scratch, listing->page_type->bytes);
-    int rc = page ? read_reply(&listing->call, text, listing->page_type, page) : -SKEIN_ENOMEM;
-    if (rc < 0)
-        return rc;
-    const char *items = page + array->offset;
-    if (array->is_pointer)
-        memcpy(&items, page + array->offset, sizeof(items));
-    size_t count = field_load(page + array->count_offset, array->count_bytes, false);
-    size_t total = listing->count + count;
-    struct entry *entries = skein_arena_alloc(scratch, total * sizeof(*entries));
-    if (!entries)
-        return -SKEIN_ENOMEM;
-    if (listing->count > 0)
-        memcpy(entries, listing->entries, listing->count * sizeof(*entries));
+    struct skein_json_value items;
+    if (text.count > 0 && text.data[0] == '!')
+        return read_reply(&listing->call, text, SKEIN_NO_REPLY);
+    if (skein_json_parse((const char *)text.data, text.count, &items) < 0 ||
+        items.text[0] != (listing->page_type->is_wrapper ? '[' : '{'))
+        return fail_to_read(&listing->call, -SKEIN_EINVALID, "it is no page");
+    if (!find_items(listing->page_type, &items))
+        return 0;
     struct wire_writer key = {0};
-    for (size_t i = 0; i < count && rc == 0; i++)
-        rc = set_entry(listing, items + i * array->item_bytes, &key, &entries[listing->count + i]);
+    int rc = 0;
+    for (struct skein_json_value at = {0}; rc == 0 && skein_json_next(items, &at);)
+        rc = add_entry(listing, at, &key);
     wire_writer_deinit(&key);
-    if (rc < 0)
-        return rc;
-    qsort(entries, total, sizeof(*entries), compare_entries);
-    listing->entries = entries;
-    listing->count = total < listing->limit ? total : listing->limit;
-    return 0;
+    if (listing->count > 1)
+        qsort(listing->entries, listing->count, sizeof(struct entry), compare_entries);
+    keep_entries(listing, listing->limit);
+    return rc;
 }
 
 static void
@@ -420,10 +455,14 @@ fill_page(const struct listing *listing, char *page)
             return -SKEIN_ENOMEM;
         memcpy(page + array->offset, &items, sizeof(items));
     }
-    for (size_t i = 0; i < listing->count; i++)
-        memcpy(items + i * array->item_bytes, listing->entries[i].item, array->item_bytes);
+    int rc = 0;
+    for (size_t i = 0; i < listing->count && rc == 0; i++) {
+        const struct entry *entry = &listing->entries[i];
+        rc = read_item(listing, entry->key + entry->key_bytes, entry->text_bytes,
+                       listing->call.arena, items + i * array->item_bytes);
+    }
     field_store(page + array->count_offset, array->count_bytes, listing->count);
-    return 0;
+    return rc;
 }
 
 static bool
@@ -463,6 +502,8 @@ skein_typed_list(struct skein_caller *caller, const struct skein_type *type, con
         rc = keep_cursor(call, &sent.cursor);
     if (rc == 0)
         rc = listing.rc < 0 ? listing.rc : fill_page(&listing, out_page);
+    keep_entries(&listing, 0);
+    mem_free(listing.entries);
     return call_end(call, rc);
 }
 
