@@ -384,8 +384,8 @@ public:
         return node<Machine>::template submit<Answer>(caller_, query, false);
     }
 
-    // Adds a command to the commit. If its `apply` throws, the transaction has no effect, and throws
-    // as node::write would.
+    // Adds a command to the commit. If its `apply` throws, the transaction has no effect, and
+    // throws as node::write would.
     template <class Command> void write(const Command &command)
     {
         static_assert(detail::is_among<Command, typename Machine::commands>,
