@@ -10,7 +10,7 @@ count_apples(struct skein_sim *sim, void *arg)
     char url[32], reply[32];
     struct skein_http_request request = {"POST", url};
     for (long seen = 0, sent = 1; seen == 0 || !skein_sim_calm(sim); sent++) {
-        snprintf(url, sizeof url, "http://node%d:8000/apples", (int)(skein_random() % 3) + 1);
+        snprintf(url, sizeof url, "https://node%d:8000/apples", (int)(skein_random() % 3) + 1);
         if (skein_sim_fetch(&request, reply, sizeof reply) != 200)
             continue;
         long count = strtol(reply, NULL, 10);

@@ -18,7 +18,7 @@ format_row(void *arg, const struct skein_feed_record *record, struct skein_bytes
     const struct skein_type *type = ((const struct skein_typed_table *)arg)->value();
     SKEIN_LOCAL_ARENA(arena);
     struct skein_json json;
-    struct skein_bytes text;
+    struct skein_bytes text = {0};
     int rc = 0;
     type_begin_json(&arena, &json);
     skein_json_object(&json, NULL);
