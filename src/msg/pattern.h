@@ -74,10 +74,14 @@ int msg_router_send(struct skein_msg_socket *socket, struct msg_outgoing *out,
 void msg_raw_wrap(struct skein_msg *message);
 int msg_raw_route(struct skein_msg_socket *socket, const struct skein_msg *message,
                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+/* msg_raw_refuse - send an error to the client of a request or a reply that is too big to forward.
+ */
+void msg_raw_refuse(struct skein_msg_socket *router, const struct skein_msg *message);
 int msg_raw_deal(struct skein_msg_socket *socket, struct msg_outgoing *out,
                  uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* msg_raw_on_reply - deliver a reply with the envelope of its request. */
 void msg_raw_on_reply(struct msg_peer *peer, struct skein_msg *message, uint32_t id);
+/* msg_raw_on_peer_end - answer the requests that @peer has left unanswered with errors. */
 void msg_raw_on_peer_end(struct msg_peer *peer);
 
 /* ---- xpub_xsub.c: subscriptions as messages, at XPUB and XSUB ---- */

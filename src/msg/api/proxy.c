@@ -121,12 +121,17 @@ carries_feed(const struct direction *direction)
     return direction->from->pattern == SKEIN_MSG_SUB && direction->to->pattern == SKEIN_MSG_PUB;
 }
 
-/* Counts @message as dropped, and tells the subscribers of a feed. **Returns** as count_failure. */
+/* Counts @message as dropped, and tells the subscribers of a feed or the client of a request.
+ * **Returns** as count_failure. */
 static int
 count_loss(const struct direction *direction, const struct skein_msg *message, int error)
 {
     if (carries_feed(direction))
         msg_source_on_loss(direction->to, message);
+    struct skein_msg_socket *from = direction->from, *to = direction->to;
+    if (error == -SKEIN_ETOOBIG && from->options.raw && to->options.raw &&
+        (from->pattern == SKEIN_MSG_ROUTER) != (to->pattern == SKEIN_MSG_ROUTER))
+        msg_raw_refuse(from->pattern == SKEIN_MSG_ROUTER ? from : to, message);
     return count_failure(direction->to, error);
 }
 

@@ -286,6 +286,68 @@ a_hung_worker_does_not_block_a_proxy(void)
     EXPECT(count_errors_before(first, "question") == 2);
 }
 
+static void
+expect_error(struct skein_msg_socket *client, int code)
+{
+    struct skein_msg reply = msg_test_recv(client);
+    EXPECT(reply.status == -EREMOTEIO && skein_msg_error(&reply) == code);
+    skein_msg_release(&reply, 1);
+}
+
+/* The worker has read some of the requests, and the others are still queued in the proxy. */
+static void
+the_requests_of_a_lost_worker_get_errors(void)
+{
+    static const char question[100000];
+    start_proxy(0, 0);
+    struct skein_msg_socket *clients[] = {dial(SKEIN_MSG_REQ, FRONT, 0),
+                                          dial(SKEIN_MSG_DEALER, FRONT, 0)};
+    dial(SKEIN_MSG_REP, BACK, 0);
+    for (int i = 0; i < 30; i++)
+        MUST_BE(skein_msg_send(clients[i % 2], question, sizeof(question), SKEIN_NEVER), 0);
+    sleep_ms(100);
+    (void)lap_ms();
+    msg_test_abort(test.sockets[--test.count]);
+    for (int i = 0; i < 30; i++)
+        expect_error(clients[i % 2], -ECONNRESET);
+    EXPECT(lap_ms() < 1000);
+}
+
+static void
+run_proxy_briefly(void)
+{
+    MUST_BE(skein_msg_proxy(test.sockets[0], test.sockets[1], NULL, skein_deadline_in(10 * MS_NS)),
+            -SKEIN_ETIMEDOUT);
+}
+
+static void
+what_is_too_big_for_a_proxy_gets_an_error(void)
+{
+    static const char large[2000];
+    for (size_t small = 0; small < 2; small++) {
+        while (test.count > 0)
+            msg_test_abort(test.sockets[--test.count]);
+        for (size_t i = 0; i < 2; i++) {
+            struct skein_msg_options options = {.message_bytes_max = i == small ? 1000 : 0};
+            test.sockets[test.count++] =
+                msg_test_open(i == 0 ? SKEIN_MSG_ROUTER : SKEIN_MSG_DEALER, &options);
+            msg_test_listen(test.sockets[i], i == 0 ? FRONT : BACK, NULL);
+        }
+        struct skein_msg_socket *client = dial(SKEIN_MSG_REQ, FRONT, 0);
+        struct skein_msg_socket *worker = dial(SKEIN_MSG_REP, BACK, 0);
+        MUST_BE(skein_msg_send(client, large, small == 1 ? sizeof(large) : 1, SKEIN_NEVER), 0);
+        run_proxy_briefly();
+        if (small == 0) {
+            struct skein_msg request = msg_test_recv(worker);
+            struct skein_msg reply = skein_msg_of(large, sizeof(large));
+            MUST_BE(skein_msg_reply(worker, &request, &reply, SKEIN_NEVER), 0);
+            skein_msg_release(&request, 1);
+            run_proxy_briefly();
+        }
+        expect_error(client, -SKEIN_ETOOBIG);
+    }
+}
+
 /* The errors for its notes are far more than the queues to this client hold. */
 static void
 a_client_that_reads_no_replies_is_not_blocked(void)
@@ -449,6 +511,8 @@ main(void)
                               a_chosen_linger_outlasts_a_stall,
                               a_paused_worker_makes_the_clients_of_a_proxy_wait,
                               a_hung_worker_does_not_block_a_proxy,
+                              the_requests_of_a_lost_worker_get_errors,
+                              what_is_too_big_for_a_proxy_gets_an_error,
                               a_client_that_reads_no_replies_is_not_blocked,
                               unanswered_requests_delay_nobody,
                               queued_requests_are_not_forgotten,

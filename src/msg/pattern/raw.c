@@ -5,6 +5,8 @@
  * the dialects other than ZMTP, a DEALER cannot pass parts through a REP, so it keeps each envelope
  * until the reply arrives.
  */
+#include <errno.h>
+
 #include "base/mem.h"
 #include "msg/pattern.h"
 #include "msg/codec/error.h"
@@ -168,6 +170,21 @@ msg_raw_route(struct skein_msg_socket *socket, const struct skein_msg *message,
     return rc;
 }
 
+void
+msg_raw_refuse(struct skein_msg_socket *router, const struct skein_msg *message)
+{
+    static const char text[] = "the request or its reply exceeds the proxy's message_bytes_max";
+    struct skein_bytes parts[1 + MSG_ENVELOPE_PART_COUNT_MAX];
+    uint32_t count = (uint32_t)msg_max(envelope_end(message, 1), 1);
+    for (uint32_t i = 1; i < count; i++)
+        parts[i - 1] = msg_part_at(message, i);
+    parts[count - 1] = skein_bytes_static(text, sizeof(text) - 1);
+    struct skein_msg error = {
+        .body = message->body, .parts = parts, .part_count = count, .flags = MSG_GIVEN_UP};
+    msg_error_attach(&error, SKEIN_ETOOBIG);
+    (void)!msg_raw_route(router, &error, SKEIN_MSG_NOW); /* the client may be gone or stuck */
+}
+
 /* ---- DEALER ---- */
 
 static struct skein_bytes
@@ -229,15 +246,13 @@ return_envelope(struct msg_peer *peer, struct skein_msg *reply, struct msg_entry
     forget_envelope(peer->socket, entry);
 }
 
-/* Answers the request of @entry with an error, in the name of @worker. */
+/* Answers the request of @entry with an error, in the name of @worker. @text is static. */
 static void
-give_up(struct msg_peer *worker, struct msg_entry *entry)
+give_up(struct msg_peer *worker, struct msg_entry *entry, uint32_t code, const char *text)
 {
-    static const char text[] = "the proxy has too many unanswered requests, and gave this one up";
-    struct skein_msg *reply =
-        msg_inbox_begin(worker->lane, skein_bytes_static(text, sizeof(text) - 1));
+    struct skein_msg *reply = msg_inbox_begin(worker->lane, skein_bytes_static(text, strlen(text)));
     reply->flags = worker->socket->is_proxied ? MSG_GIVEN_UP : 0;
-    msg_error_attach(reply, SKEIN_ETIMEDOUT);
+    msg_error_attach(reply, code);
     return_envelope(worker, reply, entry);
     msg_peer_commit(worker, reply);
 }
@@ -269,10 +284,8 @@ make_room_for_envelope(struct skein_msg_socket *socket, const struct msg_peer *n
     while (!has_room_for_envelope(socket)) {
         struct msg_entry *oldest = msg_store_oldest(&socket->cache);
         struct msg_peer *worker = msg_peer_find(socket, oldest->message.peer);
-        if (!worker) { /* its connection is ending, which ends all its requests */
-            forget_envelope(socket, oldest);
-            continue;
-        }
+        if (!worker) /* its connection is ending, which answers all its requests */
+            return now_ns + SWEEP_NS;
         if (count_after(worker, worker->envelopes.answered_id) > worker->envelopes.count / 2) {
             uint64_t since_ns = msg_max(oldest->stamp_us * 1000, worker->envelopes.answered_ns);
             uint64_t until_ns = msg_after(since_ns, socket->options.timeout_ns);
@@ -284,7 +297,8 @@ make_room_for_envelope(struct skein_msg_socket *socket, const struct msg_peer *n
         /* The errors count against the budget for received messages, as replies do. */
         if (worker->traffic.recv_queue_bytes >= worker->recv_bytes_max)
             return now_ns + MS_NS;
-        give_up(worker, oldest);
+        give_up(worker, oldest, SKEIN_ETIMEDOUT,
+                "the proxy has too many unanswered requests, and gave this one up");
     }
     return 0;
 }
@@ -382,8 +396,13 @@ msg_raw_on_peer_end(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     if (!peer->keeps_envelopes)
         return;
+    uint64_t now_ns = skein_now_ns();
     for (struct msg_entry *entry;
-         (entry = hash_table_find(&socket->cache_by_peer, peer->id, NULL));)
-        forget_envelope(socket, entry);
+         (entry = hash_table_find(&socket->cache_by_peer, peer->id, NULL));) {
+        if (socket->closing || entry->message.deadline_ns <= now_ns)
+            forget_envelope(socket, entry);
+        else
+            give_up(peer, entry, ECONNRESET, "the connection to the worker ended before its reply");
+    }
     msg_wake_all(&socket->room);
 }
