@@ -308,6 +308,21 @@ class SkeinTest(Fixture):
             self.assertIn("UnsentWarning", said, ending)
             self.assertEqual("ZeroDivisionError" in said, "1 / 0" in ending, ending)
 
+    def test_a_collected_socket_waits_for_a_slow_peer(self):
+        # For 7 s the peer takes so little that the connection stands still.
+        pull = self.open("pull")
+        send = "[s.send(b'x' * 1000) for _ in range(4000)]"
+        with tempfile.TemporaryDirectory() as folder:
+            url = pull.listen(f"ipc://{folder}/jobs")
+            script = f"import skein; s = skein.Socket('push'); s.connect('{url}'); {send}; del s"
+            words = [sys.executable, "-Bc", script]
+            child = subprocess.Popen(words, cwd=HERE, stderr=-1, text=True)
+            self.addCleanup(child.kill)
+            for i in range(4000):
+                pull.recv(timeout=WAIT)
+                time.sleep(0.25 if i < 28 else 0)
+            self.assertNotIn("UnsentWarning", child.communicate(timeout=WAIT)[1])
+
     def test_a_complete_close_is_silent(self):
         pull, push = self.linked("pull", "push")
         push.send_json({"a": [1, "é"]})

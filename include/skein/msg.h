@@ -460,7 +460,10 @@ enum skein_msg_option_name {
     /* REP and ROUTER: a value of enum skein_msg_hold. It may be set at any time. */
     SKEIN_MSG_HOLD,
     /* With 1, skein_msg_close waits for no peer that has made no progress for 5 s, unless
-     * linger_ns is set. It is for a close on the way out of an error. It may be set at any time. */
+     * linger_ns is set. It is for a close on the way out of an error. It may be set at any time.
+     * 2 only prepares for that. If either is set before connecting, slow Skein peers report their
+     * progress, which otherwise shows in steps of half their receive queue. Over TCP, such a report
+     * discards what the kernel still holds after a close has given up or the process has died. */
     SKEIN_MSG_CLOSE_GIVES_UP
 };
 

@@ -87,6 +87,10 @@ struct msg_control {
     bool is_busy;      /* this side has sent STATUS_BUSY, and sends no heartbeats */
     bool has_paused;   /* the reader has paused since the last heartbeat */
     bool peer_is_busy;
+    bool wants_progress; /* the peer's close needs to know that the application takes messages */
+    bool progress_due;   /* the next status frame says so */
+    uint64_t told_taken_count; /* msg_neighbour_taken_count when the peer was last told */
+    uint64_t progress_count;   /* how often the peer has reported such progress */
     /* The peer may be sent a final REFUSAL: it is Skein, and has sent none itself. */
     bool takes_last_word;
     /* A bit (1 << reason) for each kind of refusal that has been sent to the peer. */

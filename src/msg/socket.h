@@ -198,7 +198,7 @@ struct msg_settings {
     size_t subscription_bytes_max;
     uint64_t outstanding_max, gather_ns;
     enum skein_msg_hold hold;
-    bool send_deadlines, close_gives_up;
+    bool send_deadlines, close_gives_up, close_may_give_up;
 };
 
 struct skein_msg_socket {

@@ -381,6 +381,9 @@ class BaseSocket:
         for setting, value in enumerate(settings):
             if value and (rc := lib.skein_msgt_set(resources.handle, setting, value, why)) < 0:
                 raise error_of(rc, why.value)
+        if pattern in ("push", "pair", "dealer", "router", "rep") or overflow == "block":
+            # An exception or garbage collection may close it, and must tell slow from stalled.
+            retried(lib.skein_msgt_set, resources.handle, _abi.MSG_CLOSE_GIVES_UP, 2, None)
         self.pattern: Pattern = pattern
         self._resources, self._handle, self._raw = resources, resources.handle, raw
         self._has_fileno = False

@@ -62,7 +62,8 @@ has_peer_progressed(struct msg_peer *peer)
     struct msg_progress *last = &peer->progress;
     uint64_t count = 0;
     (void)msg_neighbour_find(peer, &count);
-    count += peer->control.confirmed_count + peer->worker.finished_count;
+    count +=
+        peer->control.confirmed_count + peer->control.progress_count + peer->worker.finished_count;
     /* A blocked write hides the progress of a slow reader, but TCP's acknowledgements show it. */
     uint64_t bytes = msg_max(net_acked_bytes(peer->stream), peer->traffic.sent_bytes);
     if (count == last->count && bytes < last->bytes + NET_PROGRESS_BYTES_MIN)

@@ -338,9 +338,10 @@ skein_msg_set(struct skein_msg_socket *socket, enum skein_msg_option_name name, 
         return 0;
     }
     if (name == SKEIN_MSG_CLOSE_GIVES_UP) {
-        if (value > 1)
-            return msg_explain(-SKEIN_EINVALID, out_why, "close_gives_up is 0 or 1");
-        socket->given.close_gives_up = value;
+        if (value > 2)
+            return msg_explain(-SKEIN_EINVALID, out_why, "close_gives_up is 0, 1 or 2");
+        socket->given.close_gives_up = value == 1;
+        socket->given.close_may_give_up = value > 0;
         return 0;
     }
     if (!list_is_empty(&socket->endpoints))

@@ -214,7 +214,7 @@ static void
 closing_after_an_error_gives_a_busy_worker_up(void)
 {
     struct skein_msg_socket *push = queue_jobs(late_worker_main, SKEIN_MSG_DIALECT_ZMTP, 0);
-    MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 2, NULL), -SKEIN_EINVALID);
+    MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 3, NULL), -SKEIN_EINVALID);
     MUST_BE(skein_msg_set(push, SKEIN_MSG_CLOSE_GIVES_UP, 1, NULL), 0);
     expect_closing_to_give_up(push);
 }

@@ -23,9 +23,11 @@
 #define HELLO_DEALS 256u
 #define HELLO_WANTS_REPORTS 512u
 #define HELLO_LEAVING 1024u
+#define HELLO_WANTS_PROGRESS 2048u
 #define STATUS_BYTES 20
 #define STATUS_ANSWER 1u
 #define STATUS_BUSY 2u
+#define STATUS_PROGRESS 4u
 #define SETTLE_BYTES 16
 
 #define LEDGER_COUNT 256
@@ -332,6 +334,7 @@ hello_flags(const struct msg_peer *peer)
            (msg_socket_works(socket) ? HELLO_WORKS : 0) |
            (msg_socket_deals(socket) ? HELLO_DEALS : 0) |
            (socket->settings.outstanding_max > 0 ? HELLO_WANTS_REPORTS : 0) |
+           (socket->given.close_may_give_up && !socket->linger_chosen ? HELLO_WANTS_PROGRESS : 0) |
            (socket->pool.is_leaving ? HELLO_LEAVING : 0);
 }
 
@@ -346,6 +349,7 @@ on_hello_flags(struct msg_peer *peer, uint64_t flags)
     control->pulses = flags & HELLO_PULSES;
     control->takes_feeds = flags & HELLO_FEEDS;
     control->reports_work = flags & HELLO_WORKS;
+    control->wants_progress = flags & HELLO_WANTS_PROGRESS;
     peer->sender.takes_leave = flags & HELLO_DEALS;
     peer->sender.wants_reports = (flags & HELLO_WANTS_REPORTS) && msg_socket_works(peer->socket);
 }
@@ -459,8 +463,10 @@ msg_control_before_write(struct msg_peer *peer)
     if (!peer->extended || !(farewell || control->status_due))
         return;
     control->status_due = false;
-    uint32_t flags =
-        (control->farewell_sent ? STATUS_ANSWER : 0) | (control->is_busy ? STATUS_BUSY : 0);
+    uint32_t flags = (control->farewell_sent ? STATUS_ANSWER : 0) |
+                     (control->is_busy ? STATUS_BUSY : 0) |
+                     (control->progress_due ? STATUS_PROGRESS : 0);
+    control->progress_due = false;
     uint8_t *at = msg_control_put(peer, CONTROL_STATUS, flags, STATUS_BYTES);
     if (!at)
         return;
@@ -483,6 +489,7 @@ on_status(struct msg_peer *peer, uint32_t flags, const uint8_t *body)
         return;
     }
     control->confirmed_count = read_count;
+    control->progress_count += (flags & STATUS_PROGRESS) != 0;
     control->peer_is_busy = (flags & STATUS_BUSY) && accepts_busy(peer);
     if (control->peer_is_busy)
         msg_watch_start(peer);
@@ -610,6 +617,17 @@ msg_control_on_behind(struct msg_peer *peer)
     peer->control.is_busy = true;
     msg_control_send_status(peer);
     msg_watch_start(peer);
+}
+
+void
+msg_control_tell_progress(struct msg_peer *peer, uint64_t taken_count)
+{
+    struct msg_control *control = &peer->control;
+    if (taken_count == control->told_taken_count)
+        return;
+    control->told_taken_count = taken_count;
+    control->progress_due = true;
+    msg_control_send_status(peer);
 }
 
 void

@@ -46,6 +46,10 @@ void msg_control_on_pong(struct msg_peer *peer);
  * calls this after a long wait for the application, if the peer accepts STATUS_BUSY. */
 void msg_control_on_behind(struct msg_peer *peer);
 
+/* msg_control_tell_progress - tell a peer that is not being read that the application still takes
+ * messages, if @taken_count has grown since the last call. */
+void msg_control_tell_progress(struct msg_peer *peer, uint64_t taken_count);
+
 /* msg_control_on_eof - the peer has closed its side. Runs in the reader and may suspend. */
 void msg_control_on_eof(struct msg_peer *peer);
 

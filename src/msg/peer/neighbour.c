@@ -70,8 +70,8 @@ msg_neighbour_watch(struct skein_msg_socket *socket, const uint64_t *taken_count
     pthread_mutex_unlock(&lock);
 }
 
-static uint64_t
-taken_count_of(const struct msg_neighbour *neighbour)
+uint64_t
+msg_neighbour_taken_count(const struct msg_neighbour *neighbour)
 {
     uint64_t count = __atomic_load_n(&neighbour->taken_count, __ATOMIC_RELAXED);
     if (neighbour->threads_taken_count)
@@ -92,7 +92,7 @@ msg_neighbour_find(const struct msg_peer *peer, uint64_t *out_taken_count)
             BASE_CONTAINER_OF(link, struct skein_msg_socket, neighbour.link);
         is_found = other->id == peer->control.announced_id;
         if (is_found)
-            *out_taken_count = taken_count_of(&other->neighbour);
+            *out_taken_count = msg_neighbour_taken_count(&other->neighbour);
     }
     pthread_mutex_unlock(&lock);
     return is_found;

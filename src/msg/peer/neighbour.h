@@ -17,8 +17,11 @@ void msg_neighbour_remove(struct skein_msg_socket *socket);
  * must outlive the socket and change only through msg_neighbour_count. */
 void msg_neighbour_watch(struct skein_msg_socket *socket, const uint64_t *taken_count);
 
-/* msg_neighbour_find - whether @peer is a socket of this process. If so, *@out_taken_count is a
- * number that grows whenever its application takes a message. */
+/* msg_neighbour_taken_count - a number that grows whenever the application takes a message. */
+uint64_t msg_neighbour_taken_count(const struct msg_neighbour *neighbour);
+
+/* msg_neighbour_find - whether @peer is a socket of this process. If so, *@out_taken_count is its
+ * msg_neighbour_taken_count. */
 bool msg_neighbour_find(const struct msg_peer *peer, uint64_t *out_taken_count);
 
 /* msg_neighbour_count - add @count to a counter that has one writer at a time. */

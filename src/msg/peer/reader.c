@@ -9,6 +9,7 @@
 #include "base/sometimes.h"
 #include "msg/pattern.h"
 #include "msg/peer/control.h"
+#include "msg/peer/neighbour.h"
 #include "msg/peer/target.h"
 #include "msg/stats.h"
 #include "msg/transport/inproc.h"
@@ -25,6 +26,7 @@
 /* A message above this size needs a reservation in the socket's budget before it is read. */
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
 #define BEHIND_NS (100 * MS_NS)
+#define PROGRESS_NS (500 * MS_NS)
 #define RESERVE_RETRY_NS (250 * MS_NS)
 
 static size_t
@@ -236,10 +238,17 @@ pause_on(struct msg_peer *peer, struct skein_waitq *queue, uint64_t deadline_ns)
     peer->paused = true;
     bool watched = peer->control.takes_busy && !peer->control.is_busy &&
                    peer->control.heartbeat_ns != SKEIN_NEVER;
-    int rc = skein_wait(queue, watched ? msg_min(skein_coarse_now_ns() + BEHIND_NS, deadline_ns)
-                                       : deadline_ns);
+    bool tells = peer->control.wants_progress && peer->state == PEER_READY;
+    /* Counted before the wait, so that an application that catches up at once causes no report. */
+    uint64_t taken_count = tells ? msg_neighbour_taken_count(&peer->socket->neighbour) : 0;
+    if (watched || tells)
+        deadline_ns =
+            msg_min(skein_coarse_now_ns() + (watched ? BEHIND_NS : PROGRESS_NS), deadline_ns);
+    int rc = skein_wait(queue, deadline_ns);
     if (rc == -SKEIN_ETIMEDOUT && watched)
         msg_control_on_behind(peer);
+    if (rc == -SKEIN_ETIMEDOUT && tells && peer->state == PEER_READY)
+        msg_control_tell_progress(peer, taken_count);
     peer->paused = false;
     peer->control.has_paused = peer->sender.offset.has_paused = true;
     peer->control.silent_ns = 0;
