@@ -413,9 +413,18 @@ read_late(void *arg)
     (void)!skein_stream_shutdown(reader->stream, net_test_soon());
 }
 
+static void
+await_complaint(void *stream)
+{
+    char byte;
+    (void)!skein_stream_read(stream, &byte, 1, SKEIN_NEVER);
+}
+
+enum uploader { ONLY_WRITES, POLLS, WATCHES, UPLOADER_COUNT };
+
 /* The server's records arrive only once the client is closing, while most of its data is unsent. */
-static int
-a_client_that_only_writes_loses_nothing(void *check)
+static void
+upload_and_close(void *check, enum uploader uploader)
 {
     enum { BYTES = 150000 };
     static const char data[BYTES];
@@ -428,7 +437,18 @@ a_client_that_only_writes_loses_nothing(void *check)
         struct late_reader reader = {.stream = pair.ends[1]};
         CHECK(check, skein_net_set(skein_stream_socket(pair.ends[0]),
                                    SKEIN_SOCKET_SEND_BUFFER_BYTES, 2 * BYTES) == 0);
+        struct skein_scope watch;
+        skein_scope_init(&watch);
+        if (uploader == WATCHES)
+            CHECK(check, skein_spawn(&watch, "watcher", await_complaint, pair.ends[0],
+                                     SKEIN_STACK_LARGE) == 0);
+        skein_yield();
         CHECK(check, skein_stream_write(pair.ends[0], data, BYTES, net_test_soon()) == 0);
+        skein_scope_cancel(&watch);
+        skein_scope_join(&watch);
+        char byte;
+        if (uploader == POLLS)
+            CHECK(check, skein_stream_read(pair.ends[0], &byte, 1, 0) == -SKEIN_ETIMEDOUT);
         CHECK(check, skein_spawn(&scope, "reader", read_late, &reader, SKEIN_STACK_LARGE) == 0);
         skein_stream_close(pair.ends[0]);
         pair.ends[0] = NULL;
@@ -436,6 +456,13 @@ a_client_that_only_writes_loses_nothing(void *check)
         CHECK(check, reader.count == BYTES && reader.last_result == 0);
     }
     tls_pair_close(&pair);
+}
+
+static int
+a_client_that_only_writes_loses_nothing(void *check)
+{
+    for (enum uploader uploader = 0; uploader < UPLOADER_COUNT; uploader++)
+        upload_and_close(check, uploader);
     return 0;
 }
 

@@ -26,6 +26,10 @@
 #define TICKET_WAIT_NS (250 * MS_NS)
 #define DELIVERY_STALL_NS (5 * SECOND_NS)
 #define DELIVERY_CHECK_NS (25 * MS_NS)
+/* A read that waits no longer than this only looks whether the server has complained. */
+#define POLL_NS (10 * MS_NS)
+/* TCP sends this much at once, so it is on its way before a reset can discard it. */
+#define FIRST_FLIGHT_BYTES 8192
 
 static struct tls_stream *
 tls_of(struct skein_stream *stream)
@@ -221,9 +225,14 @@ static ssize_t
 tls_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
 {
     struct tls_stream *s = tls_of(stream);
+    /* An uploader may poll for a complaint, or have a fiber that waits for one all along. */
+    if (!s->has_received && deadline_ns > skein_deadline_in(POLL_NS))
+        s->wrote_last = false;
+    s->has_tried_reading = true;
     ssize_t n = receive(s, data, count, deadline_ns);
     s->has_received |= n > 0;
-    s->wrote_last = false;
+    if (s->has_received || n == 0)
+        s->wrote_last = false;
     return n;
 }
 
@@ -406,6 +415,9 @@ static void
 finish_delivery(struct tls_stream *s)
 {
     bool has_only_written = !(s->session.flags & TLS_SESSION_SERVER) && !s->has_received;
+    /* A protocol that has greeted a silent server must be able to give it up at once. */
+    if (has_only_written && s->has_tried_reading)
+        has_only_written = net_unacked_bytes(s->transport) > FIRST_FLIGHT_BYTES;
     skein_shield(true);
     if (!has_only_written)
         absorb_records(s);

@@ -26,7 +26,8 @@ struct tls_stream {
     bool flushing;
     bool ticket_arrived;
     bool has_received; /* the application has read data */
-    bool wrote_last;   /* the application has written data since its last read */
+    bool has_tried_reading;
+    bool wrote_last; /* the application has written since it last read data or awaited an answer */
     unsigned warning_count;
     uint8_t server[DIGEST_BYTES]; /* where a client files its tickets */
     char protocol[SKEIN_TLS_PROTOCOL_BYTES_MAX + 1];
