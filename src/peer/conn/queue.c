@@ -2,7 +2,6 @@
 /* Queues the messages for a connection, and writes them. */
 #include "peer/conn/conn.h"
 
-#include "base/amount.h"
 #include "base/copy.h"
 #include "base/hash/crc32c.h"
 #include "base/mem.h"
@@ -118,7 +117,7 @@ struct sending {
     struct iovec iov[SEND_VECTOR_COUNT];
 };
 
-static void
+static inline void
 flush(struct sending *sending)
 {
     if (sending->rc == 0 && sending->iov_count > 0)
@@ -128,18 +127,22 @@ flush(struct sending *sending)
     sending->bytes = 0;
 }
 
-static void
+static inline void
+add_piece(struct sending *sending, const uint8_t *data, size_t count)
+{
+    sending->iov[sending->iov_count++] = (struct iovec){(void *)(uintptr_t)data, count};
+    sending->bytes += count;
+    if (sending->iov_count == SEND_VECTOR_COUNT || sending->bytes >= SEND_BYTES)
+        flush(sending);
+}
+
+static inline void
 add(struct sending *sending, const uint8_t *data, size_t count)
 {
-    while (count > 0 && sending->rc == 0) {
-        size_t piece = amount_min(count, SEND_BYTES);
-        sending->iov[sending->iov_count++] = (struct iovec){(void *)(uintptr_t)data, piece};
-        sending->bytes += piece;
-        data += piece;
-        count -= piece;
-        if (sending->iov_count == SEND_VECTOR_COUNT || sending->bytes >= SEND_BYTES)
-            flush(sending);
-    }
+    for (; count > SEND_BYTES; data += SEND_BYTES, count -= SEND_BYTES)
+        add_piece(sending, data, SEND_BYTES);
+    if (count > 0)
+        add_piece(sending, data, count);
 }
 
 static void
