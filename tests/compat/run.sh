@@ -5,6 +5,7 @@
 #   tests/compat/run.sh BUILD abi RELEASE
 #   tests/compat/run.sh BUILD stopped whole|one-lost [RELEASE/SAMPLE...]
 #   tests/compat/run.sh BUILD upgrade RELEASE [--keys] [SERVE-FLAG...]
+#   tests/compat/run.sh BUILD upgrade-connections RELEASE [--relay]
 #   tests/compat/run.sh BUILD upgrade-calls RELEASE [SERVE-FLAG...]
 #   tests/compat/run.sh BUILD upgrade-etcd RELEASE [FLAG...]
 #   tests/compat/run.sh BUILD upgrade-setup RELEASE
@@ -26,7 +27,7 @@ abi)
     ;;
 data) bash "$here/check-data.sh" ;;
 stopped) python3 -B "$here/check-stopped.py" "${@:3}" ;;
-upgrade | upgrade-calls | upgrade-etcd | upgrade-setup | upgrade-counters | refusal | with)
+upgrade | upgrade-calls | upgrade-connections | upgrade-etcd | upgrade-setup | upgrade-counters | refusal | with)
     released=$("$here/../../tools/build-release" "$3")/bin/skein || exit
     if [ "$2" != with ]; then
         python3 -B "$here/check-$2.py" "$released" "${@:4}"
@@ -34,5 +35,5 @@ upgrade | upgrade-calls | upgrade-etcd | upgrade-setup | upgrade-counters | refu
         RELEASED_SKEIN=$released "${@:4}"
     fi
     ;;
-*) echo "run.sh: '$2' is not data, services, stopped, abi, upgrade, upgrade-calls, upgrade-etcd, upgrade-setup, upgrade-counters, refusal or with" >&2 && exit 64 ;;
+*) echo "run.sh: '$2' is not data, services, stopped, abi, upgrade, upgrade-calls, upgrade-connections, upgrade-etcd, upgrade-setup, upgrade-counters, refusal or with" >&2 && exit 64 ;;
 esac

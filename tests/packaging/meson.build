@@ -38,6 +38,8 @@ foreach name, arguments : {
     'upgrade_calls_partitions': ['upgrade-calls', '0.10.0', '--partitions', '2'],
     'reports': ['with', '0.10.0', files('../compat/reports_test.py')],
     'reports_partitions': ['with', '0.10.0', files('../compat/reports_test.py'), '--partitions', '5'],
+    'upgrade_connections': ['upgrade-connections', '0.10.0'],
+    'upgrade_connections_relay': ['upgrade-connections', '0.10.0', '--relay'],
     'upgrade_setup': ['upgrade-setup', '0.10.0'],
     'upgrade_counters': ['upgrade-counters', '0.10.0', '--partitions', '2'],
     'upgrade_etcd': ['upgrade-etcd', '0.10.0'],
