@@ -7,7 +7,7 @@ have_protobuf = protoc.found() and protobuf_c.found() and find_program('protoc-g
 if have_protobuf
   echo_stubs = custom_target('echo_stubs', input: 'echo.proto',
     output: ['echo.pb-c.c', 'echo.pb-c.h', 'echo.skein.c', 'echo.skein.h'], depends: protoc_gen_skein,
-    command: [protoc, '--plugin=' + protoc_gen_skein.full_path(), '--skein_opt=messages',
+    command: [protoc, '--plugin=' + protoc_plugin, '--skein_opt=messages',
       '--skein_out=@OUTDIR@', '-I@CURRENT_SOURCE_DIR@', '@INPUT@'])
   grpc_examples = []
   foreach e : ['grpc_server', 'grpc_client']

@@ -16,6 +16,8 @@ protoc_gen_skein = executable('protoc-gen-skein', 'generator/adjust.c', 'generat
   'generator/types.c', 'protobuf.c', dependencies: base,
   install: not meson.is_subproject(), build_by_default: not meson.is_subproject())
 meson.override_find_program('protoc-gen-skein', protoc_gen_skein)
+# protoc starts the generator itself, so a cross file names a script that runs it in an emulator.
+protoc_plugin = meson.get_external_property('protoc_plugin', protoc_gen_skein.full_path())
 
 if build_tests
   test('rpc/calls', executable('rpc_test', 'rpc_test.c', c_args: http_args,

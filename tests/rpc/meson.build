@@ -17,10 +17,11 @@ endif
 if not have_protobuf or not dependency('protobuf', required: false, method: 'pkg-config').found()
   subdir_done()
 endif
-generate_unit = [find_program('generate-unit'), protoc_gen_skein]
+generate_unit = [find_program('generate-unit'), protoc_plugin]
 unit_deps = [rpc, protobuf_c, without_debug_info]
 mirror_unit = custom_target('mirror_unit', input: 'mirror.proto', output: ['mirror_unit.c', 'mirror_unit.h'],
-  command: [generate_unit, meson.current_source_dir(), 'mirror.proto', '@OUTDIR@/mirror_unit'])
+  command: [generate_unit, meson.current_source_dir(), 'mirror.proto', '@OUTDIR@/mirror_unit'],
+  depends: protoc_gen_skein)
 test('rpc/messages', find_program('messages_test.py'), suite: 'program', timeout: 180,
   args: executable('mirror', 'mirror.c', mirror_unit, dependencies: unit_deps,
     c_args: '-I' + meson.current_build_dir() / 'mirror_unit.d'))
@@ -28,7 +29,8 @@ test('rpc/corpus', find_program('corpus_test.sh'), args: protoc_gen_skein, suite
 
 if fs.is_dir('/usr/share/grpc-proto')
   interop_unit = custom_target('interop_unit', output: ['interop_unit.c', 'interop_unit.h'],
-    command: [generate_unit, '/usr/share/grpc-proto', 'grpc/testing/test.proto', '@OUTDIR@/interop_unit'])
+    command: [generate_unit, '/usr/share/grpc-proto', 'grpc/testing/test.proto', '@OUTDIR@/interop_unit'],
+    depends: protoc_gen_skein)
   interop_programs = []
   foreach name : ['interop_server', 'interop_client']
     interop_programs += executable(name, name + '.c', interop_unit, dependencies: unit_deps,
