@@ -6,7 +6,7 @@
 
 #include "disk/progress.h"
 
-/* How the tools show long work and wait for it (docs/design/0092-progress.md). Runs on a shard. */
+/* How the tools show long work and wait for it (docs/design/membership.md). Runs on a shard. */
 
 /* ---- a bar on a terminal, and otherwise a line every ten seconds, on standard error ---- */
 

@@ -9,7 +9,7 @@
  * The Redis client (skein/redis.h) as the program's commands, the drills and the simulator use it:
  * with their addresses, credentials, read level and type of reply. It goes from node to node until
  * a command is answered or its deadline passes, and writes in a session, so that no write is
- * applied twice (docs/design/0018-sessions-and-reads.md).
+ * applied twice (docs/design/replication.md).
  */
 
 #define KV_CALLER_NODES_MAX 32u

@@ -36,7 +36,7 @@
  * A parameter @side is a source, or NULL for the target.
  *
  * Functions that can fail return 0, -SKEIN_EAGAIN if starting again from the marker may help, or
- * another error, and leave the reason in `why`. docs/design/0060-following-redis.md has more.
+ * another error, and leave the reason in `why`. docs/design/store.md has more.
  */
 
 /* Like -SKEIN_EAGAIN, but the data that was read from the sources must be dropped, because the

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The marker's text (docs/design/0060-following-redis.md):
+/* The marker's text (docs/design/store.md):
  *
  *   1 HISTORY OFFSET DB RANDOM               one server
  *   2 LAYOUT (HISTORY OFFSET DB)... RANDOM   the masters of a Redis Cluster

@@ -115,7 +115,7 @@ class Server:
 
     def warm(self) -> "Server":
         """Writes every key, and then enough for the log in memory to reach its usual size. Deeper pipelines
-        would sometimes count as a bulk load, which slows the first turns of only some clusters (design note 0002)."""
+        would sometimes count as a bulk load, which slows the first turns of only some clusters (docs/design/storage.md)."""
         self.fill(KEYS, b"SET", b"key:%012d", b"v" * 256)
         self.load(*SET, *shape(50, 8), seconds=3 * self.session.form.seconds)
         return self

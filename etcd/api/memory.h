@@ -6,7 +6,7 @@
 #include "skein/node.h"
 
 /*
- * The shares of a node's memory limit (docs/design/0070-etcd.md). A write is judged by the node
+ * The shares of a node's memory limit (docs/design/services.md). A write is judged by the node
  * that receives it, for itself and for the voter with the least room, before it enters the log. So
  * `apply` does not depend on any node's memory.
  */

@@ -4,7 +4,7 @@
 
 #include "etcd/state/store.h"
 
-/* Leases, whose deadlines are readings of the lease clock (docs/design/0070-etcd.md). */
+/* Leases, whose deadlines are readings of the lease clock (docs/design/services.md). */
 
 #define ETCD_TTL_S_MIN 2
 #define ETCD_TTL_S_MAX INT64_C(9000000000)

@@ -6,7 +6,7 @@
 #include "skein/table.h"
 
 /*
- * The replicated state, as rows of a table (docs/design/0070-etcd.md), or a snapshot of it.
+ * The replicated state, as rows of a table (docs/design/services.md), or a snapshot of it.
  *
  * The first storage error is kept in `failure`, and from then on every row seems absent. So check
  * etcd_store_error before using a result. The node does that after each command.

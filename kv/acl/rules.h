@@ -6,7 +6,7 @@
 #include "skein/admin.h"
 
 /*
- * What an identity may do (docs/design/0061-access.md). Nothing here does I/O.
+ * What an identity may do (docs/design/store.md). Nothing here does I/O.
  *
  * Rules are flat bytes, so the same form is stored, sent along with a script, and read by any
  * shard:

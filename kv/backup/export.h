@@ -7,7 +7,7 @@
 #include "kv/command/route.h"
 
 /* Exports all partitions of the store, as of one instant, as one RDB file
- * (docs/design/0010-backups.md). Each partition is fetched with a transfer
+ * (docs/design/recovery.md). Each partition is fetched with a transfer
  * (cluster/partition/backup/transfer.h). */
 
 /* ---- the node that was asked (export.c) ---- */

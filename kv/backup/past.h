@@ -4,7 +4,7 @@
 
 #include "cluster/history/replay.h"
 
-/* The store's side of a restore to a point in time (docs/design/0086-history.md). */
+/* The store's side of a restore to a point in time (docs/design/recovery.md). */
 
 /* kv_past_machine - for replay_job.machine, whichever store the nodes use. */
 extern const struct replay_machine kv_past_machine;

@@ -6,7 +6,7 @@
 #include "kv/machine/keyspace/keyspace.h"
 
 /*
- * Replays a history, and reports what each write has changed (docs/design/0086-history.md). The
+ * Replays a history, and reports what each write has changed (docs/design/recovery.md). The
  * keyspace says which keys were touched, and their states before and after are compared, so nothing
  * here knows what any command does.
  *

@@ -12,7 +12,7 @@
 
 /*
  * A batch: what a client's pipeline becomes on its way to the machine, one replica command.
- * (docs/design/0006-kv-commands.md)
+ * (docs/design/store.md)
  *
  *   u8 edition (kv/command/edition.h) | u32 key_bytes_max | u32 value_bytes_max |
  *   u32 reply_bytes_max | u32 count | count x ( u32 argc | argc x ( u32 bytes | bytes ) )

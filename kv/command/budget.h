@@ -6,7 +6,7 @@
 
 /*
  * The node's memory budget: the cap of every buffer whose size clients choose, derived from the
- * memory limit of the process (docs/design/0036-shortage.md).
+ * memory limit of the process (docs/design/storage.md).
  *
  * Nodes may have different limits. So a cap must not decide the outcome of a log entry, unless the
  * entry carries it (kv/command/batch.h).

@@ -7,7 +7,7 @@
 #include "kv/command/batch.h"
 
 /*
- * Editions of the store's commands (docs/design/0026-editions.md): what a build can execute
+ * Editions of the store's commands (docs/design/replication.md): what a build can execute
  * beyond what the builds before it could. A batch says which edition it is of, the highest that one
  * of its commands needs, and is executed by that edition's rules wherever it is read: a machine
  * that does not know it stops.

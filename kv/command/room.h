@@ -12,7 +12,7 @@
 
 /*
  * How much memory this process, and the voter that has the least, can still take
- * (docs/design/0036-shortage.md). A node has one such struct, which all its shards use.
+ * (docs/design/storage.md). A node has one such struct, which all its shards use.
  *
  * The *room* is the memory that is available to large writes (core/process/admission.h).
  *

@@ -8,7 +8,7 @@
 #include "resp/arg.h"
 
 /*
- * Which group a key belongs to (docs/design/0046-the-store-on-partitions.md).
+ * Which group a key belongs to (docs/design/partitions.md).
  *
  *   key --> {tag} of it, if it has one --> CRC16 mod 16384: its slot --> slot x groups / 16384
  *

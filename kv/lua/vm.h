@@ -11,7 +11,7 @@
 
 /*
  * Lua 5.1 in a sandbox, with the libraries that Redis gives to scripts
- * (docs/design/0044-lua-and-pubsub.md). It knows nothing of keys or replication: redis.call asks
+ * (docs/design/store.md). It knows nothing of keys or replication: redis.call asks
  * the caller, and the result is a RESP reply.
  *
  * A function here suspends only in the run's `pause`.

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides whether a leader runs a batch on its fork before it logs the batch
- * (docs/design/0095-writes.md). One pass over the commands finds the batch's traits. The traits
+ * (docs/design/replication.md). One pass over the commands finds the batch's traits. The traits
  * decide most batches, and otherwise select the guards that must look at the keys. */
 #include "base/mem.h"
 #include "base/sometimes.h"

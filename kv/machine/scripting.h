@@ -8,7 +8,7 @@
 #include "kv/command/route.h"
 
 /*
- * Scripts and functions in the machine (docs/design/0044-lua-and-pubsub.md).
+ * Scripts and functions in the machine (docs/design/store.md).
  *
  *   leader:      EVAL ... --Lua, on a fork of the keyspace--> KV_INTERNAL_EFFECTS head reply writes
  *   every node:  executes the writes, and answers with the reply

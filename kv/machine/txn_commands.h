@@ -5,7 +5,7 @@
 #include "kv/machine/exec.h"
 
 /*
- * The machine's part in transactions across partitions (docs/design/0049-transactions.md). The
+ * The machine's part in transactions across partitions (docs/design/partitions.md). The
  * first argument of two of these internal commands is one byte that selects the operation. Lists
  * are those of replica/locks/protocol.h.
  *

@@ -15,7 +15,7 @@
 #include "skein/call.h"
 
 /*
- * The store on the partition library (docs/design/0046-the-store-on-partitions.md).
+ * The store on the partition library (docs/design/partitions.md).
  *
  *   shards.c   opening and stopping, and the library's hooks
  *   part_replica.c     the machine of one partition on this node

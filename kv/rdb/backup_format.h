@@ -3,7 +3,7 @@
 #define KV_BACKUP_FORMAT_H
 
 /* The backup of a partitioned store is an RDB file with these auxiliary fields
- * (docs/design/0010-backups.md). */
+ * (docs/design/formats.md). */
 #define KV_BACKUP_AUX_VERSION "skein-backup"
 #define KV_BACKUP_AUX_CLUSTER "skein-cluster"       /* the id in hexadecimal; before the registry */
 #define KV_BACKUP_AUX_REGISTRY "skein-registry"     /* one row: u8 key bytes | key | value */

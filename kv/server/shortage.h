@@ -12,7 +12,7 @@
 
 /*
  * While a voter is short of memory or disk space, writes that grow the data wait if it can reclaim
- * enough, and are refused otherwise (docs/design/0036-shortage.md). With a partition map, that
+ * enough, and are refused otherwise (docs/design/storage.md). With a partition map, that
  * concerns only the partitions that the node holds (write_target.h).
  *
  * A write is refused before it enters the log, by the node that the client talks to. What is in the

@@ -6,7 +6,7 @@
 #include "replica/texts.h"
 #include "replica/txn/coordinator.h"
 
-/* Batches for several partitions, as transactions (docs/design/0049-transactions.md). */
+/* Batches for several partitions, as transactions (docs/design/partitions.md). */
 
 #define KV_TXN_SPARE_MAX 8u
 

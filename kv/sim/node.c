@@ -522,7 +522,7 @@ process_ended(struct sim_node *node, int code)
         node->refusals++;
         /* A disk that is lost during the bootstrap can leave a node in a cluster without a quorum.
          * That cluster then yields to the other one
-         * (docs/design/0005-membership-of-disks.md). */
+         * (docs/design/membership.md). */
         bool has_yielded = cluster->fault_counts[SIM_FAULT_WIPE] > 0 &&
                            strstr(node->why, "has given way to another cluster") != NULL;
         if (!node->damaged && !has_yielded) {

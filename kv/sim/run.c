@@ -340,7 +340,7 @@ draw_plan(struct sim_plan *plan, const struct sim_run_options *options, struct p
 
 /* Draws the Raft groups from a separate random stream, so that a run with one group is unaffected.
  * The first group decides which nodes are members, and the other groups adopt its choice
- * (docs/design/0014). */
+ * (docs/design/partitions.md). */
 static void
 draw_groups(struct sim_plan *plan, const struct sim_run_options *options)
 {

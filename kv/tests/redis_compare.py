@@ -2,7 +2,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Goal: redis-cli prints the same for Skein as for Redis, for every command of redis_compare.txt. That
 file leaves out what depends on the moment or the server, and the differences that
-docs/design/0006-kv-commands.md names.
+docs/design/store.md names.
 
     redis_compare.py SKEIN
 """

@@ -4,7 +4,7 @@
 a seed, with options in any order, edges of numbers, binary keys, wrong counts of arguments, and
 transactions. Both get the same bytes, in pipelines of drawn length; with an even
 seed they are asked for RESP3. Left out is what depends on the
-moment or is known to differ (docs/design/0006-kv-commands.md).
+moment or is known to differ (docs/design/store.md).
 
     kv/tests/redis_random.py SKEIN [SEED [COUNT]]
 

@@ -9,7 +9,7 @@
 
 /*
  * One machine's private copy of a program and of its libraries. It stays loaded until the real
- * process ends, and later runs use it again. docs/design/0108-simulated-programs.md has the
+ * process ends, and later runs use it again. docs/design/testing.md has the
  * reasons.
  */
 struct sim_image;

@@ -3,7 +3,7 @@
  * The world `guard` tests the leader's check of membership changes. An operator asks for random
  * changes, while nodes fail, lose their disks or their links, move, get other keys and are reserved
  * for stops. The guard sees only what status messages would tell it. Each change that it allows is
- * judged by the nodes' true state, against the promises of docs/design/0008-members-at-run-time.md.
+ * judged by the nodes' true state, against the promises of docs/design/membership.md.
  * In a mask, bit n stands for node n.
  */
 #include "replica/reconfig/guard.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The world `replay`: the history of a model cluster is replayed to several moments. A result must
- * keep these promises of docs/design/0086-history.md:
+ * keep these promises of docs/design/recovery.md:
  *
  * - Each key has a prefix of its writes, in the partition that the result's map names.
  * - A transaction is applied in all its partitions or in none, except close to a recovery.

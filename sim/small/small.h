@@ -6,7 +6,7 @@
 
 /*
  * A small world runs one mechanism against a model of its neighbours, so that a seed takes
- * milliseconds (docs/design/0107-small-worlds.md). A new world needs a function here, a row in
+ * milliseconds (docs/design/testing.md). A new world needs a function here, a row in
  * small.c and a kind in hunt/kinds.c. A hunt runs many seeds in one process, so a world must keep
  * nothing from one seed to the next.
  */

@@ -75,7 +75,7 @@ block_is_blank(const struct sim_block *block)
 /*
  * Block @to holds what belongs behind or before it, in the same file. Where that belongs may be
  * left as it was before only in a checkpoint: of a log's last batch nobody could tell that from a
- * write that was never made (docs/design/0002-log-format.md), and no more if zeros had gone astray.
+ * write that was never made (docs/design/storage.md), and no more if zeros had gone astray.
  */
 static void
 misdirect(struct walk *walk, struct sim_inode *inode, const char *path, size_t to)

@@ -10,7 +10,7 @@
 
 /*
  * The judge checks each answer of each replica when it is given, whatever the state machine is
- * (docs/design/0012-simulator.md). It sees the events of base/audit.h from all machines, so it
+ * (docs/design/testing.md). It sees the events of base/audit.h from all machines, so it
  * needs no second client to contradict a wrong answer.
  *
  *   reads         see every entry that any replica had applied when they began, less any staleness

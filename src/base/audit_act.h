@@ -8,7 +8,7 @@
 
 /*
  * Reports of "acts", which are the steps that a safety rule governs
- * (docs/design/0106-safety-rules.md). A node reports each act as it performs it, and the simulator
+ * (docs/design/safety.md). A node reports each act as it performs it, and the simulator
  * of the store then checks the rule (kv/sim/rules/rules.h). Put the report at the act itself, and
  * not at the condition that guards it, so that the act is reported even if that condition is wrong.
  * Outside a simulation each report is one branch that is never taken.

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 /*
- * Congestion control for bulk data (docs/design/0017-snapshots.md). Like LEDBAT (RFC 6817), it
+ * Congestion control for bulk data (docs/design/replication.md). Like LEDBAT (RFC 6817), it
  * treats the fastest round trip as the path's latency, and any additional time as queueing delay.
  * It sets the window to what the path delivers in the fastest round trip plus a target delay. The
  * window thus fills a link with high latency, and shrinks as soon as other traffic pushes the

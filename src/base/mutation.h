@@ -130,7 +130,7 @@ enum mutation {
     /* undo assumes that a base long before the target time is early enough */
     MUTATION_UNDO_TRUSTS_OLD_BASE,
 
-    /* Liveness and slow lines (docs/design/0098-silence.md). */
+    /* Liveness and slow lines (docs/design/nodes.md). */
     MUTATION_HEARTBEAT_QUEUED,      /* a heartbeat waits behind long messages */
     MUTATION_BULK_UNPACED,          /* bulk data fills a slow line's queue */
     MUTATION_SILENCE_UNNOTICED,     /* unanswered pings never make a peer silent */

@@ -6,7 +6,7 @@
 #include "base/wire.h"
 
 /*
- * Large buffers in transit: messages between nodes and replies (docs/design/0036-shortage.md).
+ * Large buffers in transit: messages between nodes and replies (docs/design/storage.md).
  *
  * One large value is copied several times on its way, and each copy can be refused or sent again
  * later. Such a copy takes only memory that the process can spare, which leaves the rest to what

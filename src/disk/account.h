@@ -8,7 +8,7 @@
 #include "base/assert.h"
 
 /*
- * A node's account of disk space and memory (docs/design/0036-shortage.md). It measures the data
+ * A node's account of disk space and memory (docs/design/storage.md). It measures the data
  * directory's disk regularly, although code that needs a fresh figure, as before receiving a
  * snapshot, also measures for itself. Each module posts here how much space it will need, and how
  * much it could give up.

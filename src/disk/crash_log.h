@@ -8,7 +8,7 @@
 
 /*
  * The file `crash` of a data directory records how the last process ended. This process reads it at
- * the start, and records its own crash there (docs/design/0080-fatal-entries.md). If the file
+ * the start, and records its own crash there (docs/design/recovery.md). If the file
  * cannot be used, the node runs without it. After crash_log_attach, any shard may call these
  * functions.
  */

@@ -6,7 +6,7 @@
 
 /*
  * Pacing of background work on a disk, so that the log's syncs do not queue behind it
- * (docs/design/0004-checkpoint-format.md). The work is done in small steps. While the log is being
+ * (docs/design/storage.md). The work is done in small steps. While the log is being
  * written, each step is followed by a pause that is a multiple of the time that the step took.
  * Steps take longer on a slow or crowded disk, so the work adapts to the device and to other
  * processes.

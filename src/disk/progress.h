@@ -11,7 +11,7 @@
 
 /*
  * The progress of a node's long work, which is all work that grows with the data
- * (docs/design/0092-progress.md). Such work has no deadline. It registers a task on the node's
+ * (docs/design/membership.md). Such work has no deadline. It registers a task on the node's
  * board, which status and the tools read, and whoever waits for it gives up only when it stalls.
  *
  *   struct progress_task task;

@@ -18,7 +18,7 @@
 #include "skein/timer.h"
 
 /*
- * A messaging socket. docs/design/0030-messaging.md explains the design.
+ * A messaging socket. docs/design/protocols.md explains the design.
  *
  *   send.c, pattern/ --> wire/ encodes --> a peer's send queue --> peer/writer.c --> stream
  *   recv.c <-- inbox <-- pattern/ <-- wire/ parses in place <-- peer/reader.c <----- stream

@@ -7,7 +7,7 @@
 #include "replica/snapshot/backup_sink.h"
 
 /*
- * The backup of a partitioned service (docs/design/0010-backups.md). It is the checkpoint of an
+ * The backup of a partitioned service (docs/design/recovery.md). It is the checkpoint of an
  * unpartitioned cluster, whose snapshot has one part for each partition (node/machine.h). So it is
  * verified and restored like any other, without the service's code.
  *

@@ -5,7 +5,7 @@
 #include "skein/config.h"
 
 /*
- * Which files a node was started with (docs/design/0087-setup.md). Any observer may see this,
+ * Which files a node was started with (docs/design/membership.md). Any observer may see this,
  * so a file's tag depends on the node's private key too, and cannot be used to guess a password.
  * These suspend.
  */

@@ -8,7 +8,7 @@
 /*
  * What a node says while it reads its data, once that has taken two seconds: in its log, to the
  * service manager, and on the ports that the service and the management API will take over
- * (docs/design/0092-progress.md). A port that cannot be opened is left to them to report.
+ * (docs/design/membership.md). A port that cannot be opened is left to them to report.
  */
 
 struct node_settings;

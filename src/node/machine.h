@@ -8,7 +8,7 @@
 /*
  * The state machine of a service of skein/node.h. Its commands are those of skein/partition.h,
  * whether the cluster is partitioned or not. Its snapshots say whose they are, and may consist of
- * those of several partitions (docs/design/0048-one-node.md):
+ * those of several partitions (docs/design/membership.md):
  *
  *   "SKEINND1" | u8 count | the service's name | u32 0 | the user's bytes, to the end
  *   "SKEINND1" | u8 count | the service's name | u16 parts | u16 slots that a partial backup lacks

@@ -10,7 +10,7 @@
 #include "skein/process.h"
 
 /*
- * One node of a cluster, for any service (docs/design/0048-one-node.md). `skein serve` and
+ * One node of a cluster, for any service (docs/design/membership.md). `skein serve` and
  * skein/node.h are its two users, and each supplies a struct node_service.
  *
  *   node_init -> node_find_place -> node_start -> node_wait -> node_stop

@@ -64,7 +64,7 @@ int node_put_back(const char *program, const char *data_dir, bool force, bool js
 
 /* ---- replay.c ---- */
 
-/* A service's side of a restore to a point in time (docs/design/0086-history.md). */
+/* A service's side of a restore to a point in time (docs/design/recovery.md). */
 
 /* node_replay - write the state at @moment, from the pieces at @history, as a backup at @path. The
  * file is complete or absent. With @lists_changes it is a journal of all writes since @moment.

@@ -136,7 +136,7 @@ save_partitions(const struct replay *replay, const char *dir, const char *path, 
     return rc;
 }
 
-/* ---- the journal (docs/design/0086-history.md) ---- */
+/* ---- the journal (docs/design/recovery.md) ---- */
 
 struct journal {
     struct replay_observer observer;

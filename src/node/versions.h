@@ -9,7 +9,7 @@
 
 /*
  * Which versions of a service its other nodes run, data nodes included
- * (docs/design/0093-service-upgrades.md). Everything runs on shard 0.
+ * (docs/design/services.md). Everything runs on shard 0.
  *
  * A node greets every other when it starts, and each learns the other's version. It goes on asking
  * only while they differ, so a cluster of one version sends nothing.

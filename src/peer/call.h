@@ -8,7 +8,7 @@
 #include "skein/fiber.h"
 
 /*
- * Calls to a node, rather than to a Raft group (docs/design/0113-peer-layer.md#calls). A call needs
+ * Calls to a node, rather than to a Raft group (docs/design/nodes.md). A call needs
  * no leader and no map, and reaches members, witnesses, data nodes and the caller's own node.
  *
  *     peer_serve(self, PEER_ROOM, serve_room, arg, &scope);

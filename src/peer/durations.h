@@ -5,7 +5,7 @@
 #include "base/units.h"
 
 /*
- * The durations between nodes (docs/design/0098-silence.md). Five are chosen, and all others derive
+ * The durations between nodes (docs/design/nodes.md). Five are chosen, and all others derive
  * from those. Each section ends by asserting the relations that the code relies on.
  *
  * A name that ends in _NS is fixed. A name that ends in _TIMEOUTS, _PERIODS or _ROUND_TRIPS counts

@@ -88,7 +88,7 @@ void report_put_bytes(struct node_report *report, enum figure figure, struct byt
  * **Returns** whether a STEADY figure has changed. */
 bool report_replace(struct node_report *to, struct node_report *from, enum report_section section);
 
-/* ---- The wire format (docs/design/0113-peer-layer.md#reports) ---- */
+/* ---- The wire format (docs/design/formats.md) ---- */
 
 void report_encode(struct wire_writer *out, const struct node_report *report,
                    enum report_section section);

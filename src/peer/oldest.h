@@ -3,7 +3,7 @@
 #define PEER_OLDEST_H
 
 /*
- * The oldest release that a node accepts as a peer (docs/design/0026-editions.md). The data of
+ * The oldest release that a node accepts as a peer (docs/design/replication.md). The data of
  * every release stays readable.
  *
  * A node reports its release in its status messages, in the form of SKEIN_VERSION_NUMBER.

@@ -5,7 +5,7 @@
 #include "peer/link.h"
 
 /* Where a node is reached: at an address, at a host name, or by its key through a relay
- * (docs/design/0096-relays.md). */
+ * (docs/design/nodes.md). */
 
 #define REPLICA_RELAYS_MAX 8
 

@@ -7,7 +7,7 @@
 
 /*
  * The latest report of each node, including this one, and their exchange
- * (docs/design/0113-peer-layer.md#reports).
+ * (docs/design/nodes.md).
  *
  * The module that measures a section publishes it, and offers it to its readers' nodes at least
  * once a second. A node is sent the section when it has changed, and again at intervals. Nothing is

@@ -5,7 +5,7 @@
 #include "peer/link.h"
 
 /*
- * How a node changes its key (docs/design/0034-keyed-members.md). It restarts with both keys, and
+ * How a node changes its key (docs/design/membership.md). It restarts with both keys, and
  * the previous key signs the new one. That signature is an *endorsement*. A peer that lists the
  * previous key accepts the endorsed key as well, until the cluster has recorded it. Endorsements
  * need no secure channel, and reach a peer in two ways:

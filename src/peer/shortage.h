@@ -7,7 +7,7 @@
 
 /*
  * How nodes tell each other that they are short of memory or disk space
- * (docs/design/0036-shortage.md). It is the section REPORT_SHORTAGE of their reports, and the store
+ * (docs/design/storage.md). It is the section REPORT_SHORTAGE of their reports, and the store
  * and users' services use it alike. A service decides when its node is short, and which nodes a
  * write concerns.
  */

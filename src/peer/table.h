@@ -5,7 +5,7 @@
 #include "peer/link.h"
 
 /*
- * A node's one table of the other nodes (docs/design/0098-silence.md). It has an entry for each
+ * A node's one table of the other nodes (docs/design/nodes.md). It has an entry for each
  * node, which says
  *
  *   where to dial the node, and which key it must prove    this header

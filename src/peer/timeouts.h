@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 /*
- * How long a node waits for another node (docs/design/0098-silence.md). Callers name the kind of
+ * How long a node waits for another node (docs/design/nodes.md). Callers name the kind of
  * their wait instead of hard-coding a duration.
  *
  * The kinds from TIMEOUT_EXCHANGE to TIMEOUT_ABANDON are multiples of one unit, which is the

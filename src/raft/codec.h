@@ -8,7 +8,7 @@
 #include "raft/raft.h"
 
 /*
- * Bytes of messages, entries and configurations (docs/design/0003-peer-protocol.md). Little-endian,
+ * Bytes of messages, entries and configurations (docs/design/formats.md). Little-endian,
  * fixed layouts, no padding. Decoders accept any bytes and never read past their end.
  */
 

@@ -6,7 +6,7 @@
 #include "skein/proposal.h"
 
 /*
- * The replica functions for the management layer (docs/design/0038-management.md). Everything runs
+ * The replica functions for the management layer (docs/design/membership.md). Everything runs
  * on the replica's shard, and the functions that take a deadline suspend.
  *
  * A control command is a command in session 0, which no client can open. Its sequence number holds

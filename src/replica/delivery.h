@@ -5,7 +5,7 @@
 #include "replica/outcome.h"
 
 /*
- * The pure state machine that takes one request to its leader (docs/design/0095-writes.md). Its
+ * The pure state machine that takes one request to its leader (docs/design/replication.md). Its
  * owner, which is the link or the partitions' mesh of connections, reports events and carries out
  * the action that each step returns. Each message that carries the request is an *attempt*, with an
  * id of its own. An *inquiry* asks the Raft group whether an attempt was applied.

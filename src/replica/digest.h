@@ -10,7 +10,7 @@
 /*
  * Digests (hashes) of a Raft group's state, and the actions that a verifier can take against a
  * replica whose digest differs from the others', which is called *odd*
- * (docs/design/0081-digests.md). Everything runs on the replica's shard.
+ * (docs/design/recovery.md). Everything runs on the replica's shard.
  *
  * digest_begin, on any member, puts an entry in the log. Every replica hashes its state as of that
  * entry's index, and the verifier then collects digest_result from each.

@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 
 /*
- * Divides the rows of a replica among the children of a split (docs/design/0094-splits.md).
+ * Divides the rows of a replica among the children of a split (docs/design/partitions.md).
  *
  *   every replica:  divide_open ... the marker is applied ... divide_scan, divide_save
  *   the source:     the same, and then divide_collect until it has passed on the fence

@@ -7,7 +7,7 @@
 #include "replica/machine.h"
 
 /*
- * Which kinds of entries may be in the log (docs/design/0026-editions.md).
+ * Which kinds of entries may be in the log (docs/design/replication.md).
  *
  *   every member says: up to 1.2 ---> the leader writes "1.2 from here on" ---> entries of 1.2
  *   one does not       ------------> nothing of 1.2 is written by anybody
@@ -30,7 +30,7 @@
 #define REPLICA_EDITION_DELTAS 6u    /* replica/divide.h */
 #define REPLICA_EDITION_OUTCOMES 7u  /* replica/outcome.h; in force once all members read it */
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
-#define REPLICA_EDITION_SERVICES 8u  /* docs/design/0111-partitioned-services.md */
+#define REPLICA_EDITION_SERVICES 8u  /* docs/design/services.md */
 #define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
 #define REPLICA_EDITION_RENEWALS 9u  /* sessions_renew */
 #define REPLICA_EDITION_SERIAL 9u    /* SESSIONS_SERIAL */

@@ -6,7 +6,7 @@
 
 /*
  * Handles log entries that crash the process when they are applied
- * (docs/design/0080-fatal-entries.md). A replica that has a crash log halts before such an entry.
+ * (docs/design/recovery.md). A replica that has a crash log halts before such an entry.
  * These functions run on its shard, and do not suspend.
  */
 

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 /*
- * Where a service's feed (replica/feed/log.h) begins in a replica (docs/design/0100-feeds.md).
+ * Where a service's feed (replica/feed/log.h) begins in a replica (docs/design/services.md).
  *
  * A restore, a recovery and a split each give a Raft group a new cluster id, and so a feed that it
  * has inherited is another lineage's. The root drops such a feed at once, because every cursor

@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 
 /*
- * What partitioning needs of a replica (docs/design/0045-partitions.md). Everything runs on the
+ * What partitioning needs of a replica (docs/design/partitions.md). Everything runs on the
  * replica's shard, and the functions that take a deadline suspend.
  *
  * Each Raft group has a generation, which begins at 0, and each request names the generation that

@@ -176,7 +176,7 @@ struct command_summary {
 typedef void command_summary_fn(void *arg, const struct command_summary *summary);
 
 /* The callbacks that support upgrades of a user's state machine
- * (docs/design/0093-service-upgrades.md). */
+ * (docs/design/services.md). */
 struct replica_upgrade_ops {
     /* edition_allowed - the highest edition that a leader may set, given what the nodes outside its
      * Raft group support. */

@@ -31,7 +31,7 @@ struct replica_options {
     uint32_t node;            /* this node's number, in peers */
     const struct replica_peer *peers; /* every node of the cluster, this one included */
     uint32_t peer_count;              /* 1 to REPLICA_NODES_MAX */
-    /* A data directory whose damage cannot be repaired (docs/design/0007-repair.md) is refused.
+    /* A data directory whose damage cannot be repaired (docs/design/recovery.md) is refused.
      * Else it is quarantined once a majority serves without it, and the node comes back with a new
      * disk. The owner of a partition's replica sets this until it has that proof itself. */
     bool refuse_damaged;
@@ -74,10 +74,10 @@ struct replica_options {
     uint64_t command_bytes_max; /* 16 MiB; a larger command is -SKEIN_ETOOBIG */
     /* Reads by lease: by how much, in millionths, the clocks of two members may differ in speed; at
      * most REPLICA_DRIFT_PPM_MAX. 0: none. tick_ns and election_ticks are then the same on every
-     * member (docs/design/0018-sessions-and-reads.md). */
+     * member (docs/design/replication.md). */
     uint32_t lease_drift_ppm;
     /* Of the voters that are up, the one of the lowest rank comes to lead
-     * (docs/design/0024-leaders.md). At most REPLICA_RANK_MAX; the members may differ in it: that
+     * (docs/design/replication.md). At most REPLICA_RANK_MAX; the members may differ in it: that
      * is its use. */
     uint32_t election_rank;
     /* The leaders of many groups go where there is least to do, one after the other, when that

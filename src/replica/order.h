@@ -7,7 +7,7 @@
 #include "base/wire.h"
 
 /*
- * An abandoned write never overtakes a later write of its node (docs/design/0095-writes.md). A
+ * An abandoned write never overtakes a later write of its node (docs/design/replication.md). A
  * write is abandoned if its call ends while a copy of it may still wait somewhere.
  *
  * 1. A write leaves its origin with a stamp, which stays the same on a detour through another node.

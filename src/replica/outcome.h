@@ -7,7 +7,7 @@
 
 /*
  * How a node finds out the outcome of a write whose reply does not arrive
- * (docs/design/0095-writes.md).
+ * (docs/design/replication.md).
  *
  * 1. A write that leaves its process has a number, which the leader logs with it.
  * 2. Every replica records the number and the reply when it executes the write.

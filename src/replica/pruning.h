@@ -6,7 +6,7 @@
 
 /*
  * What a partition's own log says about the entries that a user's state machine is losing to a
- * split, or is getting from a backup (docs/design/0111-partitioned-services.md).
+ * split, or is getting from a backup (docs/design/services.md).
  *
  *   NONE or DONE --fence--> FENCED --first drop--> HIDING or HOLDING --last drop--> DONE
  *                           FENCED --any other fence--> NONE

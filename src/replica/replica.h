@@ -26,7 +26,7 @@
  *   wal/                the log (disk/wal/wal.h)
  *   checkpoint-*.skc    the newest complete checkpoint (disk/checkpoint/checkpoint.h)
  *
- * Who is a member (docs/design/0005-membership-of-disks.md). A raft id names a *disk*, not a
+ * Who is a member (docs/design/membership.md). A raft id names a *disk*, not a
  * machine: node number in the top 16 bits, below it the 48-bit incarnation drawn when the directory
  * was made. A new directory is *uninitialized*: it does not vote. When every configured node is
  * seen uninitialized the lowest-numbered one decides the first membership, durably, and the others

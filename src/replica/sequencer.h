@@ -8,7 +8,7 @@
 
 /*
  * A sequencer tells a leader in which order to log the attempts of blocked clients (*waiters*)
- * (docs/design/0095-writes.md). It only delays and reorders writes that are concurrent and not yet
+ * (docs/design/replication.md). It only delays and reorders writes that are concurrent and not yet
  * in the log, so it may use knowledge that is not replicated.
  */
 

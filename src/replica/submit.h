@@ -40,7 +40,7 @@ enum replica_kind {
 int replica_submit(struct replica *replica, enum replica_kind kind, struct bytes command,
                    uint64_t deadline_ns, struct bytes *out_reply) SKEIN_MUST_CHECK;
 
-/* How fresh a read is, and what it costs (docs/design/0018-sessions-and-reads.md). */
+/* How fresh a read is, and what it costs (docs/design/replication.md). */
 enum replica_level {
     /* Sees every write that was answered before it began. Asks a majority, at the leader. */
     REPLICA_LINEARIZABLE,
@@ -75,7 +75,7 @@ int replica_read(struct replica *replica, enum replica_level level, uint64_t sta
                  struct bytes *out_reply) SKEIN_MUST_CHECK;
 
 /*
- * Sessions (replica/session/sessions.h; docs/design/0018-sessions-and-reads.md): a write that is
+ * Sessions (replica/session/sessions.h; docs/design/replication.md): a write that is
  * executed once, however often it is submitted.
  *
  * replica_session_open - @ttl_ms: SESSIONS_TTL_MS_MIN to _MAX; of log time without use, after which

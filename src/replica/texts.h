@@ -8,7 +8,7 @@
 
 /*
  * Texts that recur in commands, such as scripts, travel between nodes as their digests
- * (docs/design/0095-writes.md). The receiver restores the command byte for byte before
+ * (docs/design/replication.md). The receiver restores the command byte for byte before
  * anything else sees it, so limits, checksums and the log do not depend on how it has travelled.
  *
  * A sender keeps no record of what each peer has. It sends a text in full when the text is new to

@@ -6,7 +6,7 @@
 #include "table/table.h"
 
 /*
- * Reading a table on disk without blocking the shard (docs/design/0102-cold-data.md).
+ * Reading a table on disk without blocking the shard (docs/design/storage.md).
  *
  * Such a table can tell before a read whether it needs a page that is not in memory: a *miss*. Work
  * that may suspend reads a snapshot whose misses wait for a helper thread. Work that must not

@@ -9,7 +9,7 @@
 #include "base/list.h"
 
 /*
- * The memory of one table: its slabs, large records and nodes (docs/design/0062-memory-table.md).
+ * The memory of one table: its slabs, large records and nodes (docs/design/storage.md).
  *
  * A heap is a list of *segments*, each mapped from the system and divided into blocks of any size.
  * Free blocks merge with their neighbours and are kept in lists by size, as in TLSF (Masmano et

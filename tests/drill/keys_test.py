@@ -270,7 +270,7 @@ def packets_of_dev(c, *flags):
     for packet in seen:
         if packet[9] == socket.IPPROTO_TCP and (payload := packet[20 + packet[32] // 16 * 4 :]):
             streams.setdefault(frozenset([packet[20:22], packet[22:24]]), []).append(payload)
-    # The failure detector has TCP connections of its own, which carry no data (design note 0098).
+    # The failure detector has TCP connections of its own, which carry no data (docs/design/nodes.md).
     # After its hello, it sends only a greeting byte and zeros, or with keys a handshake and HMACs.
     # The nodes also ask each other questions through the mesh, which always uses TCP.
     data_streams = sum(any(b"KIEGUEST\x80" not in payload and len(set(payload)) > 2 for payload in stream)

@@ -5,7 +5,7 @@
 #include "app/client/nodes.h"
 #include "cluster/history/fetch.h"
 
-/* The command-line side of the history (docs/design/0086-history.md). The functions run inside
+/* The command-line side of the history (docs/design/recovery.md). The functions run inside
  * nodes_run. */
 
 /* ---- cmd_history.c ---- */

@@ -6,7 +6,7 @@
 #include "app/backup/snapshot/rdb.h"
 #include "kv/backup/writes.h"
 
-/* The two replays of skein undo (docs/design/0086-history.md). Every function here may suspend. */
+/* The two replays of skein undo (docs/design/recovery.md). Every function here may suspend. */
 
 /* Writes of one key that are this close together may be the steps of one operation. */
 #define FOLLOW_MS 100u

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restores a service's table in two steps, so that no node needs room for all of it: a cluster
- * without entries, and then a stream of batches (docs/design/0111-partitioned-services.md). */
+ * without entries, and then a stream of batches (docs/design/services.md). */
 #include <stdio.h>
 #include <stdlib.h>
 

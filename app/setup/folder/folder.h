@@ -9,7 +9,7 @@
 
 /*
  * The administrator's folder, which skein setup makes and the other commands take as their context.
- * docs/design/0087-setup.md lists its files.
+ * docs/design/membership.md lists its files.
  *
  * A function that returns bool has printed why if it returns false. Those that write need a fiber.
  */

@@ -3,7 +3,7 @@
 #define SKEIN_DETAIL_STORED_HPP
 
 // How a typed service stores its values, and describes their types to the library. Include
-// skein/node.hpp instead of this file. The format is in docs/design/0093-service-upgrades.md.
+// skein/node.hpp instead of this file. The format is in docs/design/formats.md.
 //
 // A value is JSON whose fields are sorted by name, and left out if they are zero. So all versions
 // of a program write the same bytes for a value, until a new field is put to use.

@@ -26,7 +26,7 @@ extern "C" {
  * the same time.
  *
  * A callback with `out_why` gets an empty string there, and reports a failure by writing a line.
- * The crates in bindings/rust are built on this header; see docs/design/0083-rust.md.
+ * The crates in bindings/rust are built on this header; see docs/design/services.md.
  */
 
 #define SKEIN_BINDING_STACK_BYTES (8u << 20)
@@ -74,7 +74,7 @@ enum skein_binding_type {
 enum skein_binding_fit { SKEIN_BINDING_UNFIT, SKEIN_BINDING_FIT, SKEIN_BINDING_UNSURE };
 
 /* The callbacks that let a machine be upgraded to later versions
- * (docs/design/0093-service-upgrades.md). Every callback may be NULL. */
+ * (docs/design/services.md). Every callback may be NULL. */
 struct skein_binding_extras {
     /* migrate - as in skein/machine.h. A failure is a fatal entry. */
     void (*migrate)(void *state, uint16_t edition, const struct skein_command *step,

@@ -13,7 +13,7 @@
  * node is upgraded. Its results, faults included, must never change. Scripts now run in kv/lua.
  *
  * It is a part of Lua 5.1, the part that the scripts of locks, counters and rate limiters are
- * written in (docs/design/0044-lua-and-pubsub.md).
+ * written in (docs/design/store.md).
  *
  *   text --script_compile.c--> nodes --script_run.c--> a value
  *                                         |

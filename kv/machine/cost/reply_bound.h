@@ -10,7 +10,7 @@ struct kv_command;
 
 /*
  * An upper bound on the replies of a batch, with which a leader proves that they fit without
- * executing it (docs/design/0095-writes.md). A command that this module does not understand makes
+ * executing it (docs/design/replication.md). A command that this module does not understand makes
  * the bound infinite, so a new command is safe as long as its row in the command table has the
  * right reach and growth.
  */

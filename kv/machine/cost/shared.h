@@ -7,7 +7,7 @@
 struct keyspace;
 
 /*
- * Markers on a batch whose commands share it only to save commits (docs/design/0095-writes.md).
+ * Markers on a batch whose commands share it only to save commits (docs/design/replication.md).
  * They ask the leader to discard the batch rather than let a command fail because of its
  * neighbours. Each marker is a KV_INTERNAL_SHARED command at the end of the batch, and does nothing
  * when it is applied.

@@ -7,7 +7,7 @@
 #include "skein/error.h"
 
 /*
- * Trials: what is committed can be applied (docs/design/0036-shortage.md).
+ * Trials: what is committed can be applied (docs/design/storage.md).
  *
  * Under a memory limit, a batch that may need much memory first runs on an overlay of the leader's
  * keyspace, which fails with -SKEIN_ENOMEM at the room of the voter that has the least. A command

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What WATCH stands on: digests of keys, and a command that ends a batch when one has changed
- * (docs/design/0006-kv-commands.md, "Transactions"). Clients cannot name it. */
+ * (docs/design/store.md, "Transactions"). Clients cannot name it. */
 #include <string.h>
 
 #include "base/mutation.h"

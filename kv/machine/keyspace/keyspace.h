@@ -13,7 +13,7 @@
 
 /*
  * The keys of the store: 16 databases in one ordered table, with log time. The rows are described
- * in docs/design/0043-data-types.md:
+ * in docs/design/store.md:
  *
  *   'k' hash(6) key,   'l' space(5) hash(6) key      a key's value, in space 0 or another space
  *   'x' expiry(8) key, 'y' space(5) expiry(8) key    the index of expiries

@@ -5,7 +5,7 @@
 #include "kv/machine/keyspace/keyspace.h"
 
 /*
- * The evidence for WATCH that a key's version cannot give (docs/design/0006-kv-commands.md).
+ * The evidence for WATCH that a key's version cannot give (docs/design/store.md).
  *
  * An absent key has no version, so WATCH leaves a *mark* for it, which the key's creation removes.
  * A key that still has its mark has therefore been absent all the time. Anything else that removes

@@ -6,7 +6,7 @@
 
 /*
  * What a stream remembers so that XADD IDMP can recognize a retry
- * (docs/design/0043-data-types.md). A record says which entry a producer has added under an
+ * (docs/design/store.md). A record says which entry a producer has added under an
  * idempotent id, its "iid". Records are rows of the stream's tree, so they go wherever it goes:
  *
  *   'i' length(4) producer iid          id(16): a record

@@ -8,7 +8,7 @@
 /*
  * A collection of any type is one counted B+tree of (key, value) entries, which can be found by key
  * or by rank in O(log n). The root is part of the collection's value, so a small collection is one
- * row. Other pages are rows of their own (docs/design/0043-data-types.md).
+ * row. Other pages are rows of their own (docs/design/store.md).
  *
  *     struct kv_object list;
  *     if (kv_object_open(&list, keys, key, KV_LIST)) {

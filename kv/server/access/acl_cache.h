@@ -6,7 +6,7 @@
 
 /*
  * Where a node's server finds the cluster's users, tokens and anonymous role, which are records of
- * the root's registry (cluster/admin/root.h, docs/design/0061-access.md).
+ * the root's registry (cluster/admin/root.h, docs/design/store.md).
  *
  * Everything runs on shard 0. The functions are pointers so that the server links without a
  * replica.

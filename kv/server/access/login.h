@@ -6,7 +6,7 @@
 #include "net/identity/digest.h"
 
 /*
- * Who a connection is, and what it may do (docs/design/0061-access.md).
+ * Who a connection is, and what it may do (docs/design/store.md).
  *
  *   conn_login.c    a password, a token or a certificate proves an identity, which has rules
  *   conn_permit.c   the rules judge each command; refusals and some commands are recorded

@@ -8,7 +8,7 @@
 #include "skein/fiber.h"
 
 /*
- * The order in which blocked clients are served (docs/design/0043-data-types.md).
+ * The order in which blocked clients are served (docs/design/store.md).
  *
  * Every replica applies the attempts that found nothing, and so learns who waits, in the same
  * order. That knowledge is not replicated state: if it is lost or wrong, clients are served out of

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * All nodes give their waiters a turn at once, and the leader logs the attempts in the order of its
- * own queues (replica/sequencer.h, docs/design/0095-writes.md).
+ * own queues (replica/sequencer.h, docs/design/replication.md).
  *
  * 1. An attempt is held until that of the waiter before it is released, in each queue from which it
  *    could take something. All queues are in the order of the waiters' numbers, so no cycle forms.

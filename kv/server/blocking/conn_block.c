@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Blocking commands, such as BLPOP and XREAD BLOCK (docs/design/0043-data-types.md).
+ * Blocking commands, such as BLPOP and XREAD BLOCK (docs/design/store.md).
  *
  * The state machine never waits. The connection attempts the command with the id of a waiter, and
  * the reply KV_BLOCKED says that it has found nothing. The connection then asks each partition that

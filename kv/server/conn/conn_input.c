@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A connection's input (docs/design/0006-kv-commands.md).
+ * A connection's input (docs/design/store.md).
  *
  * The connection's own fiber receives one window of input at a time. While it is busy with that, a
  * second fiber may read ahead: so that the next window is full, and so that a client which writes

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Migrating a busy connection to another shard (docs/design/0046-the-store-on-partitions.md).
+ * Migrating a busy connection to another shard (docs/design/partitions.md).
  *
  * A connection always belongs to shard 0, which has the users, subscriptions, scripts and the list
  * of clients. While it sends only data commands, transactions and scripts, a copy of it on another

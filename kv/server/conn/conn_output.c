@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Sending replies (docs/design/0006-kv-commands.md).
+ * Sending replies (docs/design/store.md).
  *
  * Many clients write a whole pipeline before they read a reply. So a second fiber, the sender,
  * writes the replies, and the connection goes on to its next commands. It waits only:

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * WATCH: optimistic locking for MULTI (docs/design/0006-kv-commands.md).
+ * WATCH: optimistic locking for MULTI (docs/design/store.md).
  *
  * The replicas do not know the watchers. WATCH reads a digest of each key, which changes with
  * every write of the key, and the connection keeps it. EXEC's batch then begins with a guard: an

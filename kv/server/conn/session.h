@@ -5,7 +5,7 @@
 #include "kv/server/conn.h"
 
 /*
- * Sessions (conn_session.c; docs/design/0018-sessions-and-reads.md):
+ * Sessions (conn_session.c; docs/design/replication.md):
  *
  *   SKEIN SESSION OPEN [milliseconds]           -> 16 hexadecimal digits
  *   SKEIN SESSION CLOSE <session>               -> OK

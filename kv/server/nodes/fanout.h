@@ -5,7 +5,7 @@
 #include "peer/call.h"
 
 /*
- * Asking the servers of all other nodes (docs/design/0044-lua-and-pubsub.md#one-server).
+ * Asking the servers of all other nodes (docs/design/nodes.md).
  *
  * Connections, subscriptions and cached scripts are not replicated. Under --redis-mode standalone
  * a node asks the others about theirs, so that an application sees one server. In the other modes

@@ -7,7 +7,7 @@
 #include "skein/fiber.h"
 
 /*
- * The subscriptions of this node's clients (docs/design/0044-lua-and-pubsub.md).
+ * The subscriptions of this node's clients (docs/design/store.md).
  *
  *   PUBLISH --> log --> every node applies it --> kv_pubsub_publish --> outbox --> socket
  *

@@ -9,7 +9,7 @@
 #include "skein/timer.h"
 
 /*
- * Client-side caching: CLIENT TRACKING (docs/design/0044-lua-and-pubsub.md). Each node tracks its
+ * Client-side caching: CLIENT TRACKING (docs/design/store.md). Each node tracks its
  * own clients, and nothing of it is replicated.
  *
  *   tracking.c          who has read which key, and the invalidations

@@ -13,7 +13,7 @@ struct kv_conn;
 struct kv_conn_multi;
 
 /*
- * A turn: what a connection submits together (docs/design/0095-writes.md). conn_turn.c collects it,
+ * A turn: what a connection submits together (docs/design/replication.md). conn_turn.c collects it,
  * turn_plan.h chooses how it is carried out, and turn_end.h describes the rest. What only a cluster
  * with several partitions needs is in turn_partitions.h.
  *

@@ -6,7 +6,7 @@
 
 /*
  * The boundary between the plain turn and the turns of a cluster with several partitions. Those
- * have phases, are combined, or become transactions (docs/design/0046-the-store-on-partitions.md).
+ * have phases, are combined, or become transactions (docs/design/partitions.md).
  */
 
 /* A bulk turn with so many entries pays even if it has to wait for its locks. Fewer are enough if

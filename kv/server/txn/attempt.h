@@ -11,7 +11,7 @@
 #include "replica/locks/locks.h"
 
 /*
- * One attempt at a batch for several partitions (docs/design/0049-transactions.md).
+ * One attempt at a batch for several partitions (docs/design/partitions.md).
  *
  *   request.c   runs a client's batch alone, unless it writes a contended key
  *   group.c     runs such batches together

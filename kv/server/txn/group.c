@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Groups of contended writes (docs/design/0049-transactions.md). The first request of a group leads
+ * Groups of contended writes (docs/design/partitions.md). The first request of a group leads
  * it: it closes the group, and runs all its requests in its own fiber, as one transaction. A
  * request has the states
  *

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Transactions on large collections (docs/design/0049-transactions.md). An attempt is *large* once
+ * Transactions on large collections (docs/design/partitions.md). An attempt is *large* once
  * it has moved much data and has taken a noticeable time. Its time limit is then replaced:
  *
  * 1. Each round that brings data starts --command-timeout-ms anew. A large transaction thus blames

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs a client's batch as a transaction (docs/design/0049-transactions.md). It runs alone unless
+ * Runs a client's batch as a transaction (docs/design/partitions.md). It runs alone unless
  * it writes a contended key. Then it is forwarded (forward.c), or joins a group here (group.c).
  */
 #include "kv/server/txn/request.h"

@@ -7,7 +7,7 @@
 
 /*
  * Clients that send every command of the store, beside those whose history is checked
- * (docs/design/0012-simulator.md). Without plan.commands they only open the reference.
+ * (docs/design/testing.md). Without plan.commands they only open the reference.
  *
  *   generate.c   random commands, from the command table
  *   reference.c  unreplicated machines, against which replies and states are compared

@@ -413,7 +413,7 @@ on_query(struct kv_machine_tap *base, struct keyspace *keys, uint64_t history,
     return expected;
 }
 
-/* A read may fail because its own node lacks memory (docs/design/0036-shortage.md). */
+/* A read may fail because its own node lacks memory (docs/design/storage.md). */
 static bool
 is_refused_for_memory(const struct node_tap *tap, struct bytes reply)
 {

@@ -3,7 +3,7 @@
 #define SIM_RULES_H
 
 /*
- * Judges of the safety rules of whole nodes (docs/design/0106-safety-rules.md). A broken rule
+ * Judges of the safety rules of whole nodes (docs/design/safety.md). A broken rule
  * seldom harms a client, because that takes further faults at the right moments. So each judge
  * checks the rule itself at the instant of an act (base/audit_act.h), against its own record of all
  * nodes.

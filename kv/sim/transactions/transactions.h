@@ -8,7 +8,7 @@
 
 /*
  * With plan.transactions, the clients also work on many keys at once, without a {tag}. These keys
- * lie in several partitions if there are any (docs/design/0012-simulator.md).
+ * lie in several partitions if there are any (docs/design/testing.md).
  *
  *   appends.c   appends and reads in every kind of transaction, checked by serial.c
  *   wide.c      MSET, MGET, DEL, FLUSHDB, FLUSHALL and SWAPDB, on keys that must change as one

@@ -6,7 +6,7 @@
 
 /*
  * What each place outside the cluster can restore. Only the jobs that store and fetch know that, so
- * they report it, and the registry keeps their reports (docs/design/0010-backups.md).
+ * they report it, and the registry keeps their reports (docs/design/recovery.md).
  */
 
 /* A loss cannot be repaired, so it is reported only for this long. */

@@ -4,7 +4,7 @@
 
 #include "cluster/admin/internal.h"
 
-/* The management API's support for relays (docs/design/0096-relays.md). */
+/* The management API's support for relays (docs/design/nodes.md). */
 
 #define ADMIN_TRIED_BYTES 512
 

@@ -9,7 +9,7 @@
 
 /*
  * A node's access to the root's registry, which has the users, tokens, grants and journals. The
- * layers above use it alike whether or not the node is a member (docs/design/0048-one-node.md).
+ * layers above use it alike whether or not the node is a member (docs/design/membership.md).
  *
  *   member:      its own registry, which follows the log
  *   data node:   a copy of the records, which a long poll keeps current; changes go to a member

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keeping a node's rules of access as new as the data that it serves (docs/design/0061-access.md).
+ * Keeping a node's rules of access as new as the data that it serves (docs/design/store.md).
  *
  * 1. A node gets data through other nodes even if its own log stands still. So whenever it cannot
  *    confirm its records with the leader, it asks all nodes for theirs, and takes the newest.

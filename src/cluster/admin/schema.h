@@ -6,7 +6,7 @@
 #include "skein/error.h"
 
 /*
- * Compares the schemas of two versions of a typed service (docs/design/0093-service-upgrades.md).
+ * Compares the schemas of two versions of a typed service (docs/design/services.md).
  * A schema has a line "PATH TYPE" for each value that the service stores or sends. Any bytes are
  * safe to pass.
  */

@@ -6,7 +6,7 @@
 #include "config/origin.h"
 
 /*
- * Settings for the whole cluster (docs/design/0038-management.md). Each is a record of the
+ * Settings for the whole cluster (docs/design/membership.md). Each is a record of the
  * registry, which every node applies to its configuration.
  *
  * A node also keeps them in a file, and applies that before it opens its service. Otherwise it

@@ -6,7 +6,7 @@
 
 /*
  * The failure detector, with which the root's leader judges other nodes
- * (docs/design/0098-silence.md). Only that leader decides that a node is gone, after which the
+ * (docs/design/nodes.md). Only that leader decides that a node is gone, after which the
  * partitions replace its replicas and automatic recovery replaces it as a member. A node is up
  * while it sends messages on the root's link or polls for the map.
  *

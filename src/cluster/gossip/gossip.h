@@ -11,7 +11,7 @@
 /*
  * Membership and failure detection as a pure machine: packets and time in, packets and events out.
  * It is SWIM (Das, Gupta and Motivala 2002) with the refinements of Lifeguard (Dadgar, Phillips and
- * Currey 2018). The caller encrypts the packets. See docs/design/0039-gossip.md.
+ * Currey 2018). The caller encrypts the packets. See docs/design/membership.md.
  */
 
 /* With the encryption's 41 bytes, a packet fits into IPv6's minimum MTU. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Packets, records and the whole state as bytes (docs/design/0039-gossip.md). */
+/* Packets, records and the whole state as bytes (docs/design/formats.md). */
 #include "cluster/gossip/internal.h"
 #include "skein/error.h"
 

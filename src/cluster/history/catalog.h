@@ -5,7 +5,7 @@
 #include "replica/history/format.h"
 
 /*
- * Lists the contents of the nodes' history folders (docs/design/0086-history.md). The file names
+ * Lists the contents of the nodes' history folders (docs/design/recovery.md). The file names
  * carry nearly all the information, so no index is stored. Only the functions that take a folder
  * suspend.
  */

@@ -7,7 +7,7 @@
 #include "cluster/history/request.h"
 
 /*
- * Fetches history from a running cluster (docs/design/0086-history.md). Each stretch of a
+ * Fetches history from a running cluster (docs/design/recovery.md). Each stretch of a
  * partition's history (a "chain") comes from whichever node has it intact. Everything suspends, and
  * fails with a line in @out_why.
  */

@@ -5,7 +5,7 @@
 #include "cluster/history/request.h"
 
 /*
- * The keeper owns a node's history folder (docs/design/0086-history.md). It deletes files that are
+ * The keeper owns a node's history folder (docs/design/recovery.md). It deletes files that are
  * too old or exceed the budget, has the replicas store bases (checkpoints), and answers requests.
  * It runs on shard 0.
  *

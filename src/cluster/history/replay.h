@@ -7,7 +7,7 @@
 #include "replica/driver/offline.h"
 
 /*
- * Replays an archive up to a moment (docs/design/0086-history.md). The result has one replica for
+ * Replays an archive up to a moment (docs/design/recovery.md). The result has one replica for
  * each partition. Each has applied its log up to some point, and every transaction is applied in
  * all of them or in none.
  */

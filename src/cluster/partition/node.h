@@ -9,7 +9,7 @@
 
 /*
  * A node of a partitioned cluster, as skein/partition.h and the store use it
- * (docs/design/0045-partitions.md).
+ * (docs/design/partitions.md).
  *
  *   shard 0      root (optional) -- agent: fetches the map; on the root's leader, the controller
  *   every shard  its copy of the map, its replicas, its connections to other nodes, its calls

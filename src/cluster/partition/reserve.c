@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Implements can-stop, which asks whether a node can stop safely, and its variant that also
- * reserves the stop (docs/design/0008-members-at-run-time.md).
+ * reserves the stop (docs/design/membership.md).
  *
  *   step       what it does                          what it shuts out
  *   judge      asks as can-stop does                 a refusal that would have to be withdrawn

@@ -9,7 +9,7 @@
 
 /*
  * Runs a replica on skein/cluster.h without node numbers or a peer list
- * (docs/design/0040-formation.md).
+ * (docs/design/membership.md).
  *
  * A node needs an assignment before it can open its replica: a number, and the members to
  * contact. Founders derive theirs from the agreed list. Every other node is a standby until the

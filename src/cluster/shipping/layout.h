@@ -5,7 +5,7 @@
 #include "cluster/history/cursor.h"
 #include "cluster/shipping/place.h"
 
-/* The names of a place's files, and the file `cursor` (docs/design/0010-backups.md). All is pure.
+/* The names of a place's files, and the file `cursor` (docs/design/formats.md). All is pure.
  */
 
 #define SHIP_TIMELINE_BYTES HISTORY_LINEAGE_TEXT_BYTES

@@ -7,7 +7,7 @@
 
 /*
  * A destination of backups belongs to one cluster, whose id is in the file SHIP_OWNER_NAME
- * (docs/design/0010-backups.md). Only that cluster stores or expires anything there. A cluster that
+ * (docs/design/recovery.md). Only that cluster stores or expires anything there. A cluster that
  * has replaced the owner inherits the destination.
  *
  *   skein-owner 1 CLUSTER_ID

@@ -7,7 +7,7 @@
 
 /*
  * A place that stores backups and shipped history: a folder, a remote of rclone, or the simulator's
- * bucket (docs/design/0010-backups.md).
+ * bucket (docs/design/recovery.md).
  *
  * Every call suspends, and returns 0 or an error that it has already explained to the operator. A
  * call that has failed may still have had its effect, or have it later. Two fibers may call at

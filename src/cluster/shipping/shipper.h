@@ -7,7 +7,7 @@
 
 /*
  * Ships a cluster's history to a place, removes what is old, and tells the cluster what can be
- * restored (docs/design/0010-backups.md). It reaches both only through tables of functions, so the
+ * restored (docs/design/recovery.md). It reaches both only through tables of functions, so the
  * simulator runs all its decisions. It may be killed at any moment.
  */
 

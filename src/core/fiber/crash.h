@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 /*
- * The record that a crashing process leaves behind (docs/design/0080-fatal-entries.md). The records
+ * The record that a crashing process leaves behind (docs/design/recovery.md). The records
  * are stored in a mapped file (disk/crash_log.h), so changing these structs needs a new version of
  * that file's format.
  */

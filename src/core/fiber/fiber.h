@@ -26,7 +26,7 @@ int fiber_admit(struct skein_scope *scope, const char *name, void (*fn)(void *ar
 
 /*
  * One large stack for each thread, for code that expects a thread's stack and must never be
- * suspended or abandoned (docs/design/0083-rust.md). It is mapped at its first use.
+ * suspended or abandoned (docs/design/services.md). It is mapped at its first use.
  */
 
 #define DEEP_STACK_BYTES ((size_t)8 << 20)

@@ -5,7 +5,7 @@
 #include <stdint.h>
 
 /*
- * Admission control: decides whether work may allocate memory (docs/design/0036-shortage.md). These
+ * Admission control: decides whether work may allocate memory (docs/design/storage.md). These
  * functions are pure.
  *
  *   0 |---------- in use ----------|-- available --|-- the use's part of the reserve --| limit

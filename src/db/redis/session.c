@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Skein's sessions (docs/design/0018-sessions-and-reads.md). A client has one session at a time,
+/* Skein's sessions (docs/design/replication.md). A client has one session at a time,
  * and its sequences keep rising from one session to the next. */
 #include "db/number.h"
 #include "db/redis/internal.h"

@@ -10,7 +10,7 @@
 
 /*
  * Checkpoint files: a state machine's bytes at one log index
- * (docs/design/0004-checkpoint-format.md).
+ * (docs/design/storage.md).
  *
  *   <dir>/checkpoint-<index, 20 digits>.skc     header | blocks (<= 64 KiB, each with CRC32C and
  * number) | footer
@@ -72,7 +72,7 @@ int checkpoint_verify(struct checkpoint_reader *reader) SKEIN_MUST_CHECK;
 const char *checkpoint_reader_why(const struct checkpoint_reader *reader);
 void checkpoint_close(struct checkpoint_reader *reader);
 
-/* ---- several in one file: a backup of several groups (docs/design/0010-backups.md) ---- */
+/* ---- several in one file: a backup of several groups (docs/design/recovery.md) ---- */
 #define CHECKPOINT_SET_HEAD_BYTES 4096u
 #define CHECKPOINT_SET_MAX 256u
 /* Where a checkpoint lies in its file; end 0: the whole file. */

@@ -7,7 +7,7 @@
 #include "disk/checkpoint/checkpoint.h"
 
 /*
- * The pieces of a checkpoint file, pure (docs/design/0004-checkpoint-format.md).
+ * The pieces of a checkpoint file, pure (docs/design/formats.md).
  *
  *   header 4 KiB | block | block | ... | footer 4 KiB
  *

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The checkpoints of several groups in one file (docs/design/0010-backups.md). */
+/* The checkpoints of several groups in one file (docs/design/recovery.md). */
 #include <stdio.h>
 #include <string.h>
 

@@ -12,7 +12,7 @@
 #include "raft/raft.h"
 
 /*
- * The write-ahead log. docs/design/0002-log-format.md specifies its bytes.
+ * The write-ahead log. docs/design/formats.md specifies its bytes.
  *
  *   wal_submit -> queue -> writer fiber: one batch, one durable write -> on_durable, in order
  *
@@ -42,7 +42,7 @@ struct wal_identity {
 };
 
 /* Corruption after which the log still knows what it had acknowledged for one group
- * (docs/design/0007-repair.md). The log is truncated at the damage, and peers supply the rest. */
+ * (docs/design/recovery.md). The log is truncated at the damage, and peers supply the rest. */
 struct wal_damage {
     uint32_t group;
     struct raft_hard_state hard_state; /* the term and vote, which must not be forgotten */

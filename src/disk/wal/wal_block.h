@@ -9,7 +9,7 @@
 
 /*
  * The blocks of a log segment: pure encoding and checking of 4 KiB pieces of memory
- * (docs/design/0002-log-format.md).
+ * (docs/design/formats.md).
  *
  *   segment:  | header | batch: carry, data ... | batch: data ... | ... | zeros |
  *

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Copies the live entries of quiet groups out of the oldest segment, so that one idle group cannot
- * keep the entire log on disk (docs/design/0014-one-log-many-groups.md).
+ * keep the entire log on disk (docs/design/partitions.md).
  *
  *   wal_move_due -> WAL_MOVE_READING (keeper) -> WAL_MOVE_WRITING (writer) -> pins released
  *

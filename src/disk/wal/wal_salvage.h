@@ -5,7 +5,7 @@
 #include "disk/wal/wal_int.h"
 
 /*
- * Finding out what a corrupt log had acknowledged (docs/design/0007-repair.md).
+ * Finding out what a corrupt log had acknowledged (docs/design/recovery.md).
  *
  * Every block has a struct wal_summary with the hard state, log start and last entry as of its
  * batch. If the last written block is intact, its summary covers everything that this node has

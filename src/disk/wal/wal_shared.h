@@ -6,7 +6,7 @@
 
 /*
  * One log for replicas that come and go, each with a directory of its own
- * (docs/design/0014-one-log-many-groups.md).
+ * (docs/design/partitions.md).
  *
  *   <folder>/log.<number>/          the shared log
  *   <folder>/reached.<number>       how far it has come, so that an older copy is refused

@@ -10,7 +10,7 @@
 #include "base/wire.h"
 
 /*
- * Frame headers of the three dialects, as pure functions. docs/design/0030-messaging.md has the
+ * Frame headers of the three dialects, as pure functions. docs/design/protocols.md has the
  * formats. A parser returns FRAME_PARSED once the whole header is there, whether or not the body
  * is.
  */

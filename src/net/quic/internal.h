@@ -32,7 +32,7 @@
  *                +-> first packets -> greeter                  v
  *   socket <- sender <- ngtcp2 <- connections that are due <- stream buffers, timers
  *
- * Nothing suspends while it is inside ngtcp2. See docs/design/0033-quic.md.
+ * Nothing suspends while it is inside ngtcp2. See docs/design/protocols.md.
  */
 
 #define QUIC_ID_BYTES 12

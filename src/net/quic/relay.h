@@ -7,7 +7,7 @@
 #include "skein/quic.h"
 
 /* The relay functions that nodes and their tools need in addition to skein/quic.h
- * (docs/design/0096-relays.md). An endpoint numbers its relays from 0, in the order of
+ * (docs/design/nodes.md). An endpoint numbers its relays from 0, in the order of
  * quic_relay_add and quic_relay_serve. */
 
 #define QUIC_RELAY_COUNT_MAX 8

@@ -8,7 +8,7 @@
 #include "skein/unstable/binding.h"
 
 /*
- * A machine of skein/unstable/binding.h as one of skein/node.h (docs/design/0083-rust.md).
+ * A machine of skein/unstable/binding.h as one of skein/node.h (docs/design/services.md).
  *
  *   a command or query:   u8 0 | bytes      u8 1 | u32 count | key | bytes      u8 2: the timer
  *   a value's snapshot:   u64 count | bytes

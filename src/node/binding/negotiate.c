@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands between versions that encode them differently (docs/design/0093-service-upgrades.md). */
+/* Commands between versions that encode them differently (docs/design/services.md). */
 #include "base/mem.h"
 #include "core/fiber/fiber.h"
 #include "node/binding/machine.h"

@@ -9,7 +9,7 @@
 
 /*
  * The parts of skein/typed.h. Requests, replies, rows and the schema have the formats of
- * docs/design/0093-service-upgrades.md, which skein/machine.hpp writes too.
+ * docs/design/services.md, which skein/machine.hpp writes too.
  */
 
 /* A refusal on its way to the caller, after a "!". It has either a code or a status. */

@@ -8,7 +8,7 @@
 #include "skein/fiber.h"
 
 /*
- * The one kind of connection between two nodes (docs/design/0113-peer-layer.md). It is a stream of
+ * The one kind of connection between two nodes (docs/design/nodes.md). It is a stream of
  * TCP, TLS or QUIC that begins with the handshake (handshake.h), and then carries frames. Its owner
  * decides whom to dial and when, and which of its connections a message takes:
  *

@@ -5,7 +5,7 @@
 #include "peer/transport/link_tcp.h"
 
 /*
- * How a link uses relays, and how it serves as a relay (docs/design/0096-relays.md). These
+ * How a link uses relays, and how it serves as a relay (docs/design/nodes.md). These
  * functions take a link of any kind. They run on its shard and do not suspend, unless they say
  * otherwise.
  */

@@ -16,7 +16,7 @@
  * usually needs no hop between shards.
  *
  * Where a node has no address, the connection is a stream of the link's QUIC connection instead,
- * which the shard borrows from shard 0 (docs/design/0096-relays.md).
+ * which the shard borrows from shard 0 (docs/design/nodes.md).
  */
 
 #define MESH_MESSAGE_BYTES_MAX (REPLICA_MESSAGE_BYTES_MAX + 4096u)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How a connection for pings begins (docs/design/0098-silence.md#the-protocol). After the handshake
+ * How a connection for pings begins (docs/design/formats.md). After the handshake
  * (handshake.h):
  *
  *   dialler:  with keys, a label and a secret in TLS; the secret authenticates all further records

@@ -7,7 +7,7 @@
 
 /*
  * Tracks whether a peer answers on one of the paths that requests take
- * (docs/design/0098-silence.md). This is the part of the table of peers that belongs to a single
+ * (docs/design/nodes.md). This is the part of the table of peers that belongs to a single
  * shard. While a request is overdue, or before one is sent to a quiet peer, the path's owner sends
  * a probe once a tick. A path that leaves several probes unanswered is *mute*. Probes are counted
  * instead of timed, so a stall of the sender does not make a peer look mute.

@@ -6,7 +6,7 @@
 #include "peer/timeouts.h"
 
 /*
- * What a node knows about whether its peers answer (docs/design/0098-silence.md). Every path to a
+ * What a node knows about whether its peers answer (docs/design/nodes.md). Every path to a
  * peer reports its evidence here: the link, each shard's connections for partitions, and the pings,
  * which a thread of the peer answers even while its shards are busy. A peer that completes no round
  * trip on any of them, although it is pinged, is *silent*.

@@ -6,7 +6,7 @@
 
 /*
  * Judges from the delays of a peer's pings when it is silent or unreliable
- * (docs/design/0098-silence.md). It does no I/O. To initialize a meter, zero it and set timeout_ns
+ * (docs/design/nodes.md). It does no I/O. To initialize a meter, zero it and set timeout_ns
  * to the election timeout.
  */
 

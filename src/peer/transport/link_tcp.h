@@ -28,7 +28,7 @@
  * A node with a key accepts QUIC and TLS on the UDP and TCP port of its address, and dials with one
  * of them. Each pair then has one such pair of streams for each enum link_channel, and a peer must
  * prove the key that is listed for the number in its hello. Plaintext remains possible only with a
- * peer that has no key, on loopback, and during a migration (docs/design/0034-keyed-members.md).
+ * peer that has no key, on loopback, and during a migration (docs/design/membership.md).
  *
  * Each peer and channel may queue queue_bytes_max. At most 64 connections are accepted at a time,
  * and a new connection evicts the oldest that has sent no hello. A hello must arrive within 5 s,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A disk that was damaged and goes back to the part of its log before the damage
- * (docs/design/0007-repair.md). Until its log is as long again as it was, in Raft's order of logs,
+ * (docs/design/recovery.md). Until its log is as long again as it was, in Raft's order of logs,
  * it decides elections as if it still had all of it: it votes for no shorter log, and does not
  * stand. Whatever was committed with its acknowledgement is so kept: whoever is elected without its
  * vote was elected by a majority that meets the one which committed.

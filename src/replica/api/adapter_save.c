@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs a user's snapshot_save or digest, so that it sees one state (docs/design/0017-snapshots.md).
+ * Runs a user's snapshot_save or digest, so that it sees one state (docs/design/replication.md).
  *
  * Invariants:
  * - No entry is applied from the call until the callback has returned or called

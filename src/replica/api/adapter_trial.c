@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Makes a transaction on a table commit whole (docs/design/0111-partitioned-services.md).
+ * Makes a transaction on a table commit whole (docs/design/services.md).
  *
  * Every replica tries the commands at the final LOCK, and keeps the result in the record:
  *

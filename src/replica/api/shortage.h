@@ -7,7 +7,7 @@
 
 /*
  * Decides when the writes to a user's state machine must not add data
- * (docs/design/0036-shortage.md). A node measures its own memory and disk, and hears of the other
+ * (docs/design/storage.md). A node measures its own memory and disk, and hears of the other
  * voters' through peer/shortage.h. Partitions add the nodes that are no members of the root.
  */
 

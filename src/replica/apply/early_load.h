@@ -6,7 +6,7 @@
 
 /*
  * A replica without any state has nothing to lose, so it loads a snapshot while that arrives. A
- * machine that persists itself then needs no file beside its state (docs/design/0017-snapshots.md).
+ * machine that persists itself then needs no file beside its state (docs/design/replication.md).
  * The receiving fiber makes these calls, and all but the first two suspend.
  */
 

@@ -6,7 +6,7 @@
 
 /*
  * Detects fatal entries, which crash the process when they are applied
- * (docs/design/0080-fatal-entries.md). The apply loop makes these calls for each entry:
+ * (docs/design/recovery.md). The apply loop makes these calls for each entry:
  *
  *   fatal_check -> fatal_enter -> fatal_at_command ... -> fatal_leave -> fatal_forget_passed
  *

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Recovery ends a transaction whose coordinator has gone silent (docs/design/0049-transactions.md).
+ * Recovery ends a transaction whose coordinator has gone silent (docs/design/partitions.md).
  * The leader of each participant starts a job for every record that has not changed for a while:
  *
  *   FREEZING_SELF -> FREEZING_ALL -> COMMITTING -> FORGETTING -> DONE

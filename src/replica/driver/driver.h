@@ -14,7 +14,7 @@
 
 /*
  * The driver steps the Raft groups of one host, or of all hosts that share a shard
- * (docs/design/0014-one-log-many-groups.md). Whoever has work for a host signals it, and the driver
+ * (docs/design/partitions.md). Whoever has work for a host signals it, and the driver
  * gives one round (round.c) to each signalled host in turn. The log's writer and the links run
  * after that, so the hosts share a sync and a packet.
  *

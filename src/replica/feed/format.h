@@ -7,7 +7,7 @@
 
 /*
  * A feed holds what the latest commands of a Raft group have caused, under positions that mean the
- * same on all its replicas (docs/design/0100-feeds.md). Its *owner* is the store or a service, and
+ * same on all its replicas (docs/design/services.md). Its *owner* is the store or a service, and
  * gives the records their meaning.
  *
  *   position  u32 generation | u64 index

@@ -8,7 +8,7 @@
 
 /*
  * A node's folder of history, to which all its replicas add what they have applied
- * (docs/design/0086-history.md). Its owner deletes old files, and decides when a base is stored.
+ * (docs/design/recovery.md). Its owner deletes old files, and decides when a base is stored.
  *
  * No write, checkpoint or snapshot ever waits for history, and no failure of it reaches a replica.
  * Whatever goes wrong leaves a gap.

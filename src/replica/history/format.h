@@ -7,7 +7,7 @@
 
 /*
  * The format of the history's blocks, which is the same in a node's files and in exported files
- * (pieces), and the names of a node's history files (docs/design/0086-history.md).
+ * (pieces), and the names of a node's history files (docs/design/formats.md).
  */
 
 #define HISTORY_HEAD_BYTES 72u
@@ -23,7 +23,7 @@ struct history_chain {
 };
 
 /* The kinds of blocks. These numbers are stored, so they must not change.
- * docs/design/0086-history.md says what the fields of a block mean for each kind. */
+ * docs/design/formats.md says which blocks a piece has. */
 enum history_kind {
     HISTORY_ENTRIES = 1,
     HISTORY_BASE,

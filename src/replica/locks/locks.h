@@ -8,7 +8,7 @@
 
 /*
  * What a participant knows of transactions: their records, and the locks that these hold. It is
- * replicated state, and is saved with the sessions (docs/design/0049-transactions.md).
+ * replicated state, and is saved with the sessions (docs/design/partitions.md).
  */
 
 /* A LOCK that would exceed one of these limits gets TXN_CONFLICT. */

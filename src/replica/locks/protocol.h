@@ -7,7 +7,7 @@
 
 /*
  * The requests of a transaction to a participant, and their replies
- * (docs/design/0049-transactions.md). A request is a write in TXN_SESSION with the sequence
+ * (docs/design/partitions.md). A request is a write in TXN_SESSION with the sequence
  * SESSIONS_OPEN, so it passes in any generation, and is repeated after a change of leader.
  *
  *   request      u8 op | id | u16 count x id of a commit to forget | what the op adds

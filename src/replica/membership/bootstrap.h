@@ -14,7 +14,7 @@
 
 /*
  * How a cluster is bootstrapped and how a new disk finds its place: a pure machine, messages in,
- * decisions out. The argument for its safety is docs/design/0005-membership-of-disks.md.
+ * decisions out. The argument for its safety is docs/design/membership.md.
  *
  * An UNINITIALIZED node takes one of three steps, and makes it durable before it acts on it:
  *
@@ -33,7 +33,7 @@
  * that is to be added later names itself beside the members, who are bootstrapped: it hears of
  * their membership from them and waits to be admitted.
  *
- * The founders also agree on the edition that they all read (docs/design/0026-editions.md). Each
+ * The founders also agree on the edition that they all read (docs/design/replication.md). Each
  * reports its own, and the node that decides passes the lowest on with the map.
  */
 

@@ -5,7 +5,7 @@
 
 #include "skein/error.h"
 
-/* docs/design/0003-peer-protocol.md specifies this message. */
+/* docs/design/replication.md specifies this message. */
 #define BOOTSTRAP_VERSION 2 /* 1: no groups */
 
 void

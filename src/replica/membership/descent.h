@@ -6,7 +6,7 @@
 
 /*
  * What a node does when it meets another cluster of the same name. The decision is a pure function
- * and reads no clock (docs/design/0005-membership-of-disks.md).
+ * and reads no clock (docs/design/membership.md).
  *
  * Invariants:
  * - A cluster never yields to its own ancestor, or to a copy of itself.

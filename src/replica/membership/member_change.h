@@ -6,7 +6,7 @@
 #include "peer/link.h"
 #include "replica/membership/peers.h"
 
-/* Membership changes (docs/design/0008-members-at-run-time.md). A change is given to the leader and
+/* Membership changes (docs/design/membership.md). A change is given to the leader and
  * names the target membership. The leader then proposes one configuration entry at a time until the
  * target is reached (reconfig/member_change.c). If the leader is lost, repeat the request on the
  * next leader, which continues where the first stopped. */

@@ -7,7 +7,7 @@
 /*
  * Whether a set of voters can serve. The guards of a change of members, can-stop and the health
  * verdict all decide by this, and differ only in their evidence
- * (docs/design/0008-members-at-run-time.md).
+ * (docs/design/membership.md).
  *
  * The voters serve if a majority of them is current, all of that majority reach each other, and one
  * of it holds the data. A voter that reaches a majority whose members are cut off from each other

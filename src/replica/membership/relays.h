@@ -5,7 +5,7 @@
 #include "peer/place.h"
 
 /* The list of relays, and checks for nodes that have no address and so are reached by their key
- * through a relay (docs/design/0096-relays.md). */
+ * through a relay (docs/design/nodes.md). */
 
 /* The text that is shown instead of an address for a node that has none. */
 #define REPLICA_PLACE_RELAY "relay"

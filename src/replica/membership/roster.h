@@ -7,7 +7,7 @@
 
 /*
  * The nodes of a cluster and where each is reached: replicated state, beside the configuration
- * (docs/design/0008-members-at-run-time.md).
+ * (docs/design/membership.md).
  *
  * Until the members are changed for the first time the roster is empty, and the list that each node
  * was started with counts. A change of members carries the whole roster as it is after it, in the

@@ -5,7 +5,7 @@
 #include "raft/raft.h"
 
 /*
- * Witnesses vote but hold no data (docs/design/0040-formation.md).
+ * Witnesses vote but hold no data (docs/design/membership.md).
  *
  * A witness's data directory stays a witness's permanently. Its incarnation, which is part of the
  * Raft id, records that role: the upper 24 of the incarnation's 48 bits are a fixed tag. Any code

@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 /*
- * The leaders of a host's groups go where there is least to do (docs/design/0024-leaders.md).
+ * The leaders of a host's groups go where there is least to do (docs/design/replication.md).
  *
  * Each node reports the total load of the groups that it leads in its status message. The busiest
  * node then hands one group to the least busy.

@@ -6,7 +6,7 @@
 #include "replica/membership/cluster_id.h"
 
 /* What the layers above need so that two clusters of one name do not both serve
- * (docs/design/0005-membership-of-disks.md). */
+ * (docs/design/membership.md). */
 
 struct replica;
 

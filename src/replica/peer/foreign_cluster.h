@@ -10,7 +10,7 @@
 #include "replica/peer/claim.h"
 
 /*
- * Two clusters of one name must not both serve (docs/design/0005-membership-of-disks.md).
+ * Two clusters of one name must not both serve (docs/design/membership.md).
  *
  * Before a node helps to found a cluster, it listens briefly for members that still count on an
  * earlier directory of this node. A cluster of one needs nobody's vote, so it also listens at its

@@ -6,7 +6,7 @@
 #include "skein/fiber.h"
 
 /*
- * A node that reads its data directory (docs/design/0092-progress.md). It does not know the members
+ * A node that reads its data directory (docs/design/membership.md). It does not know the members
  * yet, so it connects to nobody. It answers those who dial it with its progress, and is down for
  * every purpose but two: status shows it, and it is not replaced while it advances.
  */

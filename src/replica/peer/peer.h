@@ -17,7 +17,7 @@
 /*
  * Two clusters where there was one: a disk whose cluster was recovered
  * (replica/recovery/quorum_rescue.h), and those that were left behind and come back all the same
- * (docs/design/0023-a-lost-quorum.md).
+ * (docs/design/recovery.md).
  *
  *   recovered --- "your cluster goes on as this one", every 200 ms ---> left behind
  *

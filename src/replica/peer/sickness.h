@@ -7,7 +7,7 @@
 /*
  * A sick leader delays every request, while a sick follower delays none. A node is sick if its
  * syncs are persistently much slower than a peer's, or if a majority finds it unreliable
- * (peer/liveness/peer_table.h). It then *declines* to lead (docs/design/0024-leaders.md): it
+ * (peer/liveness/peer_table.h). It then *declines* to lead (docs/design/replication.md): it
  * transfers its leadership, and is passed over when leaders move for priority or balance. It can
  * still be elected, so availability is unchanged.
  */

@@ -13,7 +13,7 @@
  * long heartbeat interval (timeout_keep_alive_ns), an unchanged status is repeated more rarely. The
  * status is not replicated state, but nodes do act on it:
  *
- * - The client address is reported to clients as the leader's (docs/design/0024-leaders.md).
+ * - The client address is reported to clients as the leader's (docs/design/replication.md).
  * - The election rank, the load, the disk's speed and a complaint can cause a leadership transfer.
  * - The edition tells the leader when it may raise the cluster's edition, which cannot be undone
  *   (replica/edition.h).

@@ -6,7 +6,7 @@
 
 /*
  * Entries with commands that only the leader executes (replica_resolver_ops;
- * docs/design/0044-lua-and-pubsub.md).
+ * docs/design/store.md).
  *
  * The commands see the state just before their entry. By Raft's log matching, the entry commits
  * after exactly that log or not at all. Other writes may follow it without waiting.

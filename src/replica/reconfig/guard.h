@@ -7,7 +7,7 @@
 
 /*
  * The leader's check that the cluster will serve after a change of members
- * (docs/design/0008-members-at-run-time.md). A voter counts only if its disk answers, with the key
+ * (docs/design/membership.md). A voter counts only if its disk answers, with the key
  * and at the address that it will have, and if nobody has reserved its stop. Nothing here suspends.
  */
 

@@ -4,7 +4,7 @@
 
 #include "replica/keys/ticket.h"
 
-/* Inviting a node with a ticket (docs/design/0034-keyed-members.md). */
+/* Inviting a node with a ticket (docs/design/membership.md). */
 
 struct replica;
 

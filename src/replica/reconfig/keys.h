@@ -5,7 +5,7 @@
 #include "replica/membership/roster.h"
 
 /*
- * Which key belongs to which member (docs/design/0034-keyed-members.md).
+ * Which key belongs to which member (docs/design/membership.md).
  *
  * The roster is the authority. The keys in the options count until there is a roster, and fill its
  * gaps. The leader changes the roster without being asked in three cases: to record the keys of a

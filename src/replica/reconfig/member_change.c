@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A membership change, as the leader executes it (docs/design/0008-members-at-run-time.md). Every
+ * A membership change, as the leader executes it (docs/design/membership.md). Every
  * tick runs the first of these stages that is not complete:
  *
  *   stage              waits for                       a lost leader leaves

@@ -6,7 +6,7 @@
 #include "replica/membership/roster.h"
 
 /*
- * Members of hosts with several groups (docs/design/0008-members-at-run-time.md).
+ * Members of hosts with several groups (docs/design/membership.md).
  *
  * A change is given to the leader of the first Raft group. The leader of every other group compares
  * its members with its local replica of the first group, and runs its own change if they differ.

@@ -18,7 +18,7 @@
 /* ---- admission.c ---- */
 
 /*
- * How a key that is not in the roster is admitted (docs/design/0034-keyed-members.md). Its
+ * How a key that is not in the roster is admitted (docs/design/membership.md). Its
  * holder shows one of two credentials in its hello:
  *
  *   u8 1 | 64 bytes      an endorsement: the member's listed key has signed its successor
@@ -112,7 +112,7 @@ bool refusals_prove(const struct host *host, enum link_verdict verdict, uint64_t
 
 /* ---- relay_users.c ---- */
 
-/* What members without an address require of a change of members (docs/design/0096-relays.md).
+/* What members without an address require of a change of members (docs/design/nodes.md).
  * Both functions run on the leader, and give a line in @out_why if they return true. */
 
 /* relay_users_are_barred - whether a member that stays in @target could not dial such a node. */

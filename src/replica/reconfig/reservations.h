@@ -6,7 +6,7 @@
 
 /*
  * The nodes that operators are about to stop, or have stopped
- * (docs/design/0008-members-at-run-time.md). Every quorum safety check counts them as down. They
+ * (docs/design/membership.md). Every quorum safety check counts them as down. They
  * are stored in one record of the first Raft group's registry, so that a compare-and-swap
  * serializes concurrent operators. cluster/partition/reserve.c creates and releases the
  * reservations.

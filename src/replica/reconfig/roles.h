@@ -7,7 +7,7 @@
 /*
  * A restore or a recovery founds a new cluster of one member, so the configuration forgets which
  * nodes were learners. A cluster with learners therefore keeps the roles in its registry too
- * (docs/design/0010-backups.md).
+ * (docs/design/recovery.md).
  *
  * A record with the id of an earlier cluster is inherited. Nodes that return get their roles from
  * it, until an operator orders members that it does not describe.

@@ -6,7 +6,7 @@
 
 /* Detects that a majority of the voters have returned with empty directories. They ask to join, but
  * no quorum remains to admit them. A surviving member reports this in its log and status, because
- * only an operator can resolve it (docs/design/0023-a-lost-quorum.md). */
+ * only an operator can resolve it (docs/design/recovery.md). */
 
 /* lost_quorum_note - the disk @applicant asks this member to be admitted. */
 void lost_quorum_note(struct host *host, uint64_t applicant);

@@ -8,7 +8,7 @@
 
 /*
  * Recovers a cluster that has permanently lost its quorum, from the directory of one stopped node
- * (docs/design/0023-a-lost-quorum.md). Without `confirmed`, rescue_run only reports. With it, all
+ * (docs/design/recovery.md). Without `confirmed`, rescue_run only reports. With it, all
  * entries of the node, even uncommitted ones, become the state of a new cluster of one member.
  *
  *   1. Build the new state in <data_dir>/recovery/, and write its identity last.

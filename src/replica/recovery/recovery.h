@@ -16,7 +16,7 @@
 
 /*
  * Quarantines a data directory that is too corrupt to tell what the node has acknowledged
- * (docs/design/0007-repair.md). Its files are renamed to *.damaged, and the node gets a new
+ * (docs/design/recovery.md). Its files are renamed to *.damaged, and the node gets a new
  * identity, with which it asks to join and never founds a cluster. put_back.h is the reverse.
  *
  *   aside_check -> aside_await_barrier -> aside_take
@@ -45,7 +45,7 @@ int aside_take(const struct host *host, const struct identity *damaged,
 /* ---- log_repair.c ---- */
 
 /*
- * Repair of a corrupt log from the leader (docs/design/0007-repair.md).
+ * Repair of a corrupt log from the leader (docs/design/recovery.md).
  *
  *   corruption found -> file `repair` written -> log truncated -> entries fetched -> file removed
  *

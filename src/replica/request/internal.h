@@ -14,7 +14,7 @@
 
 /*
  * Where a linearizable read with replica_call.prefers_local is answered
- * (docs/design/0105-follower-reads.md). A follower asks the leader for a read index and answers
+ * (docs/design/replication.md). A follower asks the leader for a read index and answers
  * from its own state, as at REPLICA_FOLLOWER. But it forwards the read instead of waiting for
  * anything that the leader need not wait for.
  *

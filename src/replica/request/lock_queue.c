@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The queue for locks (docs/design/0049-transactions.md). A LOCK with TXN_QUEUE waits although its
+ * The queue for locks (docs/design/partitions.md). A LOCK with TXN_QUEUE waits although its
  * transaction holds locks in other partitions, so every leader serves such LOCKs in the same order,
  * that of their ids. This is conservative timestamp ordering.
  *

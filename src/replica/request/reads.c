@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads by their level (replica.h; docs/design/0018-sessions-and-reads.md).
+ * Reads by their level (replica.h; docs/design/replication.md).
  *
  *   LINEARIZABLE  at the leader, by a round of heartbeats --------------+
  *   LEASE         at the leader, by its lease; without one by a round --+--> a batch with an index,
@@ -13,7 +13,7 @@
  * A "round" is one ReadIndex exchange, in which a quorum confirms that the leader still leads.
  *
  * A transaction's first reads are unconfirmed: the leader answers them at its commit index, and
- * the transaction's next request takes the place of the round (docs/design/0049-transactions.md).
+ * the transaction's next request takes the place of the round (docs/design/partitions.md).
  *
  * Suppose that a node begins a round at time t and gets a read index. Once it has applied that
  * index, its state includes everything that was committed before t.

@@ -5,7 +5,7 @@
 #include "replica/state/replica.h"
 
 /*
- * Deferred appends (docs/design/0095-writes.md). An append costs a follower two wake-ups and a
+ * Deferred appends (docs/design/replication.md). An append costs a follower two wake-ups and a
  * sync, whatever its size, and a commit needs only a quorum. So while entries follow each other
  * closely, the followers that acknowledged first get each entry at once, and the others get several
  * in one message:

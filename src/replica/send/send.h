@@ -39,7 +39,7 @@ uint32_t beat_leader(const struct replica *replica);
  * A follower learns of a commit from the next append. If none follows, its subscribers and blocked
  * clients would wait for a heartbeat, so the leader sends an empty append: at once after a lone
  * write, and after a short pause at the end of a run of writes. Under steady load it sends none
- * (docs/design/0095-writes.md).
+ * (docs/design/replication.md).
  */
 
 /* commit_notice_on_entries - record that the leader has appended entries. */

@@ -7,7 +7,7 @@
 #include "replica/machine.h"
 
 /*
- * Exactly-once sessions (docs/design/0018-sessions-and-reads.md; Raft thesis section 6.3): a part
+ * Exactly-once sessions (docs/design/replication.md; Raft thesis section 6.3): a part
  * of the replicated state beside the user's machine, the same on every member at every index.
  *
  *   open (id, ttl) ----> a session, in the log

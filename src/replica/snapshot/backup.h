@@ -9,7 +9,7 @@
 
 /*
  * A backup is a checkpoint file, or one file with the checkpoints of several Raft groups
- * (docs/design/0010-backups.md).
+ * (docs/design/recovery.md).
  *
  *   replica_backup    a running node's state, now, as an open file
  *   replica_backup_send  that of all groups, as a stream of bytes

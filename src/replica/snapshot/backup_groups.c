@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The checkpoints of all Raft groups of a node, for one backup (docs/design/0010-backups.md).
+ * The checkpoints of all Raft groups of a node, for one backup (docs/design/recovery.md).
  *
  *   claim all -> lock all -> catch up and capture -> unlock -> wait for the files
  *

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Makes the backup of an unpartitioned cluster, from a stream of the state if it can, and otherwise
- * from checkpoint files (docs/design/0010-backups.md).
+ * from checkpoint files (docs/design/recovery.md).
  *
  * Invariant: unless the backup is stale, the state is captured after a read barrier that began
  * after the call, so it has every write that was acknowledged before.

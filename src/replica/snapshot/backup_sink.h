@@ -8,7 +8,7 @@
 
 #include "base/assert.h"
 
-/* Where the bytes of a backup go while it is made (docs/design/0010-backups.md). */
+/* Where the bytes of a backup go while it is made (docs/design/recovery.md). */
 
 struct backup_sink {
     /* Takes the next bytes, and may suspend. A @count of 0 says that the work advances. An error,

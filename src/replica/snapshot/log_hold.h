@@ -7,7 +7,7 @@
 
 /*
  * Keeps entries on disk that a checkpoint covers, for members that are absent or catching up
- * (docs/design/0017-snapshots.md). Followers do so too, because any of them may lead next.
+ * (docs/design/replication.md). Followers do so too, because any of them may lead next.
  */
 
 struct replica;

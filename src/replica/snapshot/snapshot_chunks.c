@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Sends the bytes of a snapshot to a follower (docs/design/0017-snapshots.md).
+ * Sends the bytes of a snapshot to a follower (docs/design/replication.md).
  *
  *   PROBING -> STREAMING <-> STALLED, until the follower reports the file complete or failed
  *

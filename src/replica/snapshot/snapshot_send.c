@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Brings a follower up to the log that Raft has in memory, in the cheapest way
- * (docs/design/0017-snapshots.md).
+ * (docs/design/replication.md).
  *
  *   ask what it has -> entries from the disk
  *                   -> a snapshot, from a file or a stream -> the entries after it

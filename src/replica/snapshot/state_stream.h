@@ -8,7 +8,7 @@
 
 /*
  * A replica's state at one index, read while entries are applied, and without a file
- * (docs/design/0017-snapshots.md). It runs on the replica's shard.
+ * (docs/design/replication.md). It runs on the replica's shard.
  */
 
 struct replica;

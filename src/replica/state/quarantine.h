@@ -6,7 +6,7 @@
 
 /*
  * A replica whose state cannot be used, and is to be replaced by a peer's
- * (docs/design/0081-digests.md). recovery/state_copy.c fetches the copy.
+ * (docs/design/recovery.md). recovery/state_copy.c fetches the copy.
  *
  *   quarantine_begin -> a peer sends a checkpoint -> Raft skips to it -> it is loaded -> applying
  *

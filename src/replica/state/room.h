@@ -7,7 +7,7 @@
 
 /*
  * How a replica reports to its node's account of disk space and memory
- * (docs/design/0036-shortage.md). Everything runs on the replica's shard, and nothing suspends. A
+ * (docs/design/storage.md). Everything runs on the replica's shard, and nothing suspends. A
  * replica without an account never runs short of space.
  */
 

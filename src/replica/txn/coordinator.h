@@ -9,7 +9,7 @@
 #include "skein/timer.h"
 
 /*
- * The coordinator's side of a transaction (docs/design/0049-transactions.md). txn_run calls the
+ * The coordinator's side of a transaction (docs/design/partitions.md). txn_run calls the
  * body once for each attempt:
  *
  *     part = txn_part(txn, id, generation);

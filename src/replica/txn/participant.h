@@ -5,7 +5,7 @@
 #include "replica/locks/locks.h"
 
 /*
- * A replica's part in transactions (docs/design/0049-transactions.md). participant.c applies their
+ * A replica's part in transactions (docs/design/partitions.md). participant.c applies their
  * requests, and request/parking.c keeps the requests that wait for a lock. Nothing here suspends.
  */
 

@@ -12,7 +12,7 @@
 /* ---- migration.c ---- */
 
 /*
- * The migration of a user's state to a new edition (docs/design/0093-service-upgrades.md).
+ * The migration of a user's state to a new edition (docs/design/services.md).
  *
  * Invariants:
  * - Steps run only in entries that set an edition, so every replica runs them at the same indexes.

@@ -17,7 +17,7 @@
  *
  * The highest bit of bytes: the command is one in a session (replica/session/sessions.h).
  * Little-endian; an entry without any byte is a new leader's no-op.
- * docs/design/0003-peer-protocol.md.
+ * docs/design/replication.md.
  *
  * From log edition 7 on, the numbers of its commands that have one follow (replica/outcome.h), in
  * the order of the commands and up to the entry's end:

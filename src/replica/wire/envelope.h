@@ -16,7 +16,7 @@
 #include "skein/trace.h"
 
 /*
- * The wire format of the messages between replicas (docs/design/0003-peer-protocol.md). The first
+ * The wire format of the messages between replicas (docs/design/formats.md). The first
  * byte is the kind. Decoders accept untrusted bytes and never read past their end. The views that
  * they return point into the message's buffer and hold no reference of their own.
  */
@@ -203,7 +203,7 @@ void envelope_put_recovered(struct wire_writer *out, const uint8_t former[16],
 int envelope_get_recovered(struct bytes frame, uint8_t out_former[16],
                            uint8_t out_cluster[16]) SKEIN_MUST_CHECK;
 
-/* A node's status message, whose layout is in docs/design/0024-leaders.md. For a release that
+/* A node's status message, whose layout is in docs/design/formats.md. For a release that
  * is refused, only the rank, the client address, the load and the edition are decoded. */
 struct envelope_status_msg {
     uint8_t rank; /* up to RAFT_RANK_MAX */

@@ -5,7 +5,7 @@
 #include "table/table.h"
 
 /*
- * The table for data larger than memory (docs/design/0016-lmdb.md).
+ * The table for data larger than memory (docs/design/storage.md).
  *
  *      put, remove          get, cursors look from the top down
  *          |                      |

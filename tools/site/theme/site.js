@@ -17,7 +17,7 @@ function showMenu(isOpen) {
   menu.setAttribute("aria-expanded", isOpen);
 }
 
-// Every word must occur. Titles count most, and the manual comes before reference and design notes.
+// Every word must occur. Titles count most, and the manual comes before reference and design chapters.
 function score(section, words) {
   const title = section.title.toLowerCase();
   const text = `${section.page} ${section.text}`.toLowerCase();

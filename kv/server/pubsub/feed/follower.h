@@ -7,7 +7,7 @@
 
 /*
  * How a node hears of writes while it has subscribers or caching clients
- * (docs/design/0100-feeds.md). The library makes the requests (cluster/partition/feed/fetch.h).
+ * (docs/design/services.md). The library makes the requests (cluster/partition/feed/fetch.h).
  * All of it runs on shard 0.
  *
  *   follower.c   the fiber that decides which partitions are followed, and watches over them

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The operations on the history, from which a point in time can be restored
- * (docs/design/0086-history.md).
+ * (docs/design/recovery.md).
  */
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
 /*
  * The age of the last backup. A node cannot know whether a backup that it has sent was stored, so
  * the job that stores it reports its success. The report is one record of the registry
- * (docs/design/0010-backups.md).
+ * (docs/design/recovery.md).
  */
 #include <inttypes.h>
 

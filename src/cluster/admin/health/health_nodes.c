@@ -14,7 +14,7 @@
 #define MEMORY_PERCENT_MAX 90
 #define SYNC_US_MAX 500000
 /* A clock that differs from the median by more than this is a problem. Log time tolerates the same
- * skew (docs/design/0003-peer-protocol.md). */
+ * skew (docs/design/replication.md). */
 #define CLOCK_SKEW_MS_MAX 2000
 /* The other nodes need this long to reconnect to a restarted node and to report the connection. */
 #define REDIAL_SECONDS 3

@@ -6,7 +6,7 @@
 #include "cluster/partition/report/verify_call.h"
 
 /*
- * Comparing the replicas of every Raft group (docs/design/0081-digests.md).
+ * Comparing the replicas of every Raft group (docs/design/recovery.md).
  *
  *   verify.c          on the root's leader: passes, and the replacement of odd replicas
  *   verify_compare.c  one digest of one Raft group, and who differs in it

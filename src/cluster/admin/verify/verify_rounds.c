@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Compares replicas that apply no entries while they take a digest (docs/design/0081-digests.md).
+ * Compares replicas that apply no entries while they take a digest (docs/design/recovery.md).
  *
  *   round 1: all but the leader --> a stand-in leads --> round 2: all but the stand-in --> back
  *

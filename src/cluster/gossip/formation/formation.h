@@ -10,7 +10,7 @@
 
 /*
  * Agreement on a cluster's founders, as a pure machine. It is single-decree Paxos (Lamport 2001)
- * among nodes that have no fixed member list; docs/design/0040-formation.md says why its quorums
+ * among nodes that have no fixed member list; docs/design/membership.md says why its quorums
  * overlap all the same.
  */
 

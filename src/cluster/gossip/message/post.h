@@ -10,7 +10,7 @@
  * Messages between nodes. Each addressee has a channel: a queue, a fiber and a REQ socket. The
  * fiber sends the head of the queue as one request, a batch, and then polls until the reports
  * have covered it. Only one request is in flight, which keeps the order. The formats are in
- * docs/design/0039-gossip.md.
+ * docs/design/membership.md.
  */
 
 #define POST_BATCH_BYTES (256u << 10)

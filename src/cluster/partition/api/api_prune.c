@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Removes from a user's state machine what a split has given away, and hides it meanwhile
- * (docs/design/0111-partitioned-services.md).
+ * (docs/design/services.md).
  *
  * Invariants:
  * - What is hidden follows from the record of replica/pruning.h alone.

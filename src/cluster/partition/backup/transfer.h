@@ -12,7 +12,7 @@
 
 /*
  * A consistent snapshot of all partitions, for the node that assembles a backup
- * (docs/design/0010-backups.md). The partitions must be ranges of hash slots.
+ * (docs/design/recovery.md). The partitions must be ranges of hash slots.
  *
  *   a fiber beside a replica --PARTITION_SERVE--> a temporary file on the asking node
  *   (transfer_source.c)                           (transfer_snapshot.c, transfer_fetch.c)

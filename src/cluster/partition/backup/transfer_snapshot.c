@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A consistent snapshot of all partitions (docs/design/0010-backups.md). Replicas are chosen and
+ * A consistent snapshot of all partitions (docs/design/recovery.md). Replicas are chosen and
  * prepared first, so that writers wait only while a transaction locks every partition, has them
  * capture their states, and releases the locks. The states are then fetched one by one.
  *

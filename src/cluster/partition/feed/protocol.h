@@ -6,7 +6,7 @@
 
 /*
  * The PARTITION_SERVE calls by which a node follows the feeds of partitions (replica/feed/format.h;
- * docs/design/0100-feeds.md). The feed's owner chooses their first byte, the flags 1 and 2, the
+ * docs/design/services.md). The feed's owner chooses their first byte, the flags 1 and 2, the
  * mask and the filter. The *interest* of a request is its flags, with the mask above them.
  *
  *   request   u8 | u8 flags | u32 mask | position | u32 bytes at which the reply is cut short

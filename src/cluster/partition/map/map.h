@@ -8,7 +8,7 @@
 
 /*
  * The partition map: which partition owns which keys, and which nodes hold it
- * (docs/design/0045-partitions.md). Everything here is pure.
+ * (docs/design/partitions.md). Everything here is pure.
  *
  * A scheme turns a key into a position, and a partition owns the positions from its start up to the
  * next partition's. Partitions below home_count are the Raft groups of the root, the cluster that

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The stored form of the partition map (docs/design/0045-partitions.md). */
+/* The stored form of the partition map (docs/design/partitions.md). */
 #include <string.h>
 
 #include "base/mem.h"

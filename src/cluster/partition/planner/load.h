@@ -7,7 +7,7 @@
 
 /*
  * What partitions hold and serve, as their leaders report it with each poll, and what the planner
- * concludes from that (docs/design/0045-partitions.md). Everything here is pure. None of it is
+ * concludes from that (docs/design/partitions.md). Everything here is pure. None of it is
  * stored: a new leader of the root has all reports again after a second.
  *
  *   u16 count x (u32 partition | u32 generation | u64 bytes | u32 requests/s)

@@ -6,7 +6,7 @@
 
 /*
  * A node's available space ("room") for splits and moves, which is the section REPORT_SPACE of its
- * report (docs/design/0045-partitions.md). The functions do no I/O.
+ * report (docs/design/partitions.md). The functions do no I/O.
  */
 
 /*

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Decides when a node may give up a corrupt replica of a partition, or a shard's corrupt log
- * (docs/design/0007-repair.md). The map is not enough, because it says only that other nodes should
+ * (docs/design/recovery.md). The map is not enough, because it says only that other nodes should
  * have the data. The proof is a read barrier that succeeds on another node while this node's
  * replica is closed, and so cannot be part of the majority.
  */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A move of a partition's replicas, as the partition's leader performs it
- * (docs/design/0045-partitions.md). The planner or an operator starts a move in the map: it lists
+ * (docs/design/partitions.md). The planner or an operator starts a move in the map: it lists
  * the new holders, gives the old ones the role PARTITION_LEAVING, and sets `moving`.
  *
  *   state                 the leader                                  function

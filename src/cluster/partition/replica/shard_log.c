@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opening the shards' logs when a node starts (docs/design/0014-one-log-many-groups.md). A replica
+/* Opening the shards' logs when a node starts (docs/design/partitions.md). A replica
  * stays in a shard's log only if the saved map puts it on that shard. Every other replica is
  * exported to a log of its own before any replica opens. This also handles a changed shard
  * count. */

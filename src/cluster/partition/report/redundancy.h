@@ -6,7 +6,7 @@
 #include "replica/membership/quorum.h"
 
 /*
- * Which nodes the cluster can do without (docs/design/0008-members-at-run-time.md). can-stop, the
+ * Which nodes the cluster can do without (docs/design/membership.md). can-stop, the
  * health verdict and the guard of a removal all ask here, so they cannot disagree. Everything is
  * pure.
  *

@@ -10,7 +10,7 @@
 
 /*
  * The nodes' reports of what their replicas really hold. The map says only what the replicas should
- * hold, so status, recovery and deletion rely on these reports (docs/design/0045-partitions.md).
+ * hold, so status, recovery and deletion rely on these reports (docs/design/partitions.md).
  * The root's Raft groups are included, also in a cluster without a map. Everything runs on shard 0.
  *
  *   local_report.c  a node's report on itself, and its readiness

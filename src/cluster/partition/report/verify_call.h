@@ -6,7 +6,7 @@
 #include "replica/digest.h"
 
 /* The functions of replica/digest.h, called on the replicas of other nodes
- * (docs/design/0081-digests.md). Every action may be repeated. Everything runs on shard 0. */
+ * (docs/design/recovery.md). Every action may be repeated. Everything runs on shard 0. */
 
 /* These values are part of the protocol between nodes, so they must not change. */
 enum verify_action {

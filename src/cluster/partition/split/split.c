@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A split, as its source replica performs it (docs/design/0094-splits.md). The source is the
+ * A split, as its source replica performs it (docs/design/partitions.md). The source is the
  * replica of the parent on the node that is the first holder of the children.
  *
  *   CLAIMING -> COPYING -> ELECTING -> CATCHING_UP -> FENCING -> DRAINING -> COMMITTING -> DONE

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: one gossip machine keeps the rules of docs/design/0039-gossip.md among scripted members.
+ * Goal: one gossip machine keeps the rules of docs/design/membership.md among scripted members.
  * Their packets are written and read here, from that page. Member n has the id n and the port n.
  */
 #include "cluster/gossip/gossip.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: each kind of damage in each block of a log gets the right verdict and place, and repair
- * keeps exactly what lies before it (docs/design/0002, 0007). Frames and carries whose checksums
+ * keeps exactly what lies before it (docs/design/storage.md). Frames and carries whose checksums
  * are right and whose content is not are refused with their reason.
  */
 #include "tests/scenario/fixture/log.h"

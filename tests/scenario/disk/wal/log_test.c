@@ -2,7 +2,7 @@
 /*
  * Goal: the write-ahead log's statistics, its files and the summaries in its blocks agree with what
  * was written, under random writes of many Raft groups. Scrubbing finds each kind of damage in
- * time, and a shared log survives an error at any step of a move (docs/design/0002, 0014).
+ * time, and a shared log survives an error at any step of a move (docs/design/storage.md).
  */
 #include "tests/scenario/fixture/log.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: leadership goes to the node of the highest priority, and among equals to the one with the
- * least load, and is not handed over more often than that needs (docs/design/0024-leaders.md).
+ * least load, and is not handed over more often than that needs (docs/design/replication.md).
  */
 #include "tests/scenario/fixture/replicas.h"
 

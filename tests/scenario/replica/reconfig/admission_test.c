@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a leader issues each ticket once, and admits just the keys that a ticket or an endorsement
- * proves (docs/design/0034-keyed-members.md). The scenarios play the link, with checksums in the
+ * proves (docs/design/membership.md). The scenarios play the link, with checksums in the
  * place of signatures.
  */
 #include "tests/scenario/fixture/replicas.h"

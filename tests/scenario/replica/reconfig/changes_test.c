@@ -2,7 +2,7 @@
 /*
  * Goal: each step of a change of members waits for what it needs and says so, and a node remembers
  * peers, hints and the state of a change just as long as they count
- * (docs/design/0008-members-at-run-time.md).
+ * (docs/design/membership.md).
  */
 #include "tests/scenario/fixture/replicas.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: members that have not applied a node's admission never make that node believe that it was
- * removed (docs/design/0008-members-at-run-time.md).
+ * removed (docs/design/membership.md).
  */
 #include "tests/scenario/fixture/replicas.h"
 

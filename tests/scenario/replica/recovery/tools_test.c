@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: backups, restores and the recovery of a lost quorum report what is on the disk, are durable
- * when they return, and leave nothing behind when they fail (docs/design/0010, 0023).
+ * when they return, and leave nothing behind when they fail (docs/design/recovery.md).
  */
 #include "tests/scenario/fixture/replicas.h"
 

@@ -11,7 +11,7 @@
 #include "sim/world/disk.h"
 
 #define KIND_END (ENVELOPE_READ_REPORT + 1)
-#define WINDOW_IDS UINT64_C(16384) /* docs/design/0003-peer-protocol.md */
+#define WINDOW_IDS UINT64_C(16384) /* docs/design/replication.md */
 
 /* What a node sends to another. */
 struct path {

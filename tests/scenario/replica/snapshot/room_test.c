@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: background work hurries, slows writes down and gives up, in that order, and a checkpoint is
- * written when it frees something (docs/design/0036-shortage.md). The scenarios set the size of
+ * written when it frees something (docs/design/storage.md). The scenarios set the size of
  * the machine's tables.
  */
 #include "tests/scenario/fixture/replicas.h"

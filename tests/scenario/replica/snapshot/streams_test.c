@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: backups and new replicas need no file on the sender, and an absence costs what was missed
- * (docs/design/0017-snapshots.md).
+ * (docs/design/replication.md).
  */
 #include "tests/scenario/fixture/replicas.h"
 

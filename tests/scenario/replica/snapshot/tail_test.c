@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the entries that are written during a snapshot's transfer follow it from the memory or the
- * disk, and another snapshot is sent only if they are gone (docs/design/0017-snapshots.md).
+ * disk, and another snapshot is sent only if they are gone (docs/design/replication.md).
  */
 #include "tests/scenario/fixture/transfer.h"
 

@@ -2,7 +2,7 @@
 /*
  * Goal: a snapshot reaches a follower at the least cost that the losses allow. A retry would hide
  * most mistakes here, so each scenario bounds the bytes and the time
- * (docs/design/0017-snapshots.md).
+ * (docs/design/replication.md).
  */
 #include "tests/scenario/fixture/transfer.h"
 

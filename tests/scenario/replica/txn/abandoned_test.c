@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a leader ends a transaction whose coordinator has gone silent, after its patience and as
- * the participants' answers require (docs/design/0049-transactions.md). The replica is the first
+ * the participants' answers require (docs/design/partitions.md). The replica is the first
  * participant, and the scenarios play the second.
  */
 #include "tests/scenario/fixture/replicas.h"

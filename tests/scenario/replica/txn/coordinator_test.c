@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: a transaction's coordinator sends just the requests that its participants' answers call for
- * (docs/design/0049-transactions.md). The scenarios play the participants.
+ * (docs/design/partitions.md). The scenarios play the participants.
  */
 #include "peer/timeouts.h"
 #include "tests/scenario/fixture/replicas.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: a transaction is applied everywhere or nowhere, says which, and leaves no lock or record,
  * whatever happens to each of its messages and to those of its recovery. Without faults it sends
- * only what docs/design/0049-transactions.md lists. All coordinators call through a tap. */
+ * only what docs/design/partitions.md lists. All coordinators call through a tap. */
 #include <fnmatch.h>
 
 #include "replica/txn/txn_snapshot.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: requests that wait for a lock keep their order, go on as soon as it is released, and do not
- * starve (docs/design/0049-transactions.md). A transaction's id is the letter of its LOCK.
+ * starve (docs/design/partitions.md). A transaction's id is the letter of its LOCK.
  */
 #include "tests/scenario/fixture/replicas.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Goal: a participant answers any sequence of requests as docs/design/0049-transactions.md says,
+/* Goal: a participant answers any sequence of requests as docs/design/partitions.md says,
  * and all its replicas have the same records, also after restarts and snapshots. Random requests go
  * to one partition and to a model of it. */
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Goal: one formation machine keeps the rules of Paxos and of docs/design/0040-formation.md among
+ * Goal: one formation machine keeps the rules of Paxos and of docs/design/membership.md among
  * scripted nodes, and the leader's plans keep those of recovery in random clusters.
  */
 #include "cluster/gossip/formation/formation.h"

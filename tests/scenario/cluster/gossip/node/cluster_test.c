@@ -196,7 +196,7 @@ HOST_SCENARIO(admission)
     EXPECT_IS(skein_metrics_series(skein_shard_metrics()), series);
 }
 
-/* ---- a member that is played here, from docs/design/0039-gossip.md ---- */
+/* ---- a member that is played here, from docs/design/membership.md ---- */
 
 static bool
 admit_any(void *arg, const struct skein_identity *peer)
