@@ -273,8 +273,9 @@ def packets_of_dev(c, *flags):
     # The failure detector has TCP connections of its own, which carry no data (docs/design/nodes.md).
     # After its hello, it sends only a greeting byte and zeros, or with keys a handshake and HMACs.
     # The nodes also ask each other questions through the mesh, which always uses TCP.
-    data_streams = sum(any(b"KIEGUEST\x80" not in payload and len(set(payload)) > 2 for payload in stream)
-                       for stream in streams.values() if stream[0][8:17] not in (b"KIEGUEST\x81", b"KIEGUEST\x01"))
+    # Both begin with a preface.
+    data_streams = sum(stream[0][8:16] != b"KIEGUEST" and any(len(set(payload)) > 2 for payload in stream)
+                       for stream in streams.values())
     return found, udp, data_streams
 
 

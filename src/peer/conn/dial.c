@@ -100,7 +100,7 @@ peer_conn_open(struct peer_conn *conn, struct peer_dial *dial)
     int rc = link_resolve(dial->dns, peer, &addresses, skein_deadline_in(lookup_ns));
     if (addresses.count == 0 && !dial->may_relay)
         return -EHOSTUNREACH;
-    if (rc == 0 && peer->host[0] && dial->needs_loopback &&
+    if (rc == 0 && addresses.count > 0 && peer->host[0] && dial->needs_loopback &&
         !net_addr_is_loopback(&addresses.list[dial->turn % addresses.count]))
         rc = -SKEIN_EREFUSED;
     dial->lookup_error = rc;
