@@ -30,7 +30,7 @@ static const char member_fields[] =
 #include "peer/figure_rows.h"
     ;
 static const char data_node_fields[] = "node:integer state:string reachable:boolean"
-#include "peer/figure_rows.h"
+#include "peer/figure_rows.h" /* NOLINT(readability-duplicate-include) */
     ;
 #undef ROW
 
