@@ -110,6 +110,7 @@ static const char *const names[MUTATION_COUNT] = {
     [MUTATION_DOUBT_UNPROBED] = "doubt-unprobed",
     [MUTATION_HEARD_IS_ANSWER] = "heard-is-answer",
     [MUTATION_QUEUE_IS_OUTAGE] = "queue-is-outage",
+    [MUTATION_PIECES_UNHEARD] = "pieces-unheard",
     [MUTATION_OWN_STALL_COUNTS] = "own-stall-counts",
     [MUTATION_DELAYS_FORGOTTEN] = "delays-forgotten",
     [MUTATION_BUSY_UNEXCUSED] = "busy-unexcused",

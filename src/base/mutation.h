@@ -138,6 +138,7 @@ enum mutation {
     MUTATION_DOUBT_UNPROBED,        /* an overdue ping causes no probe on the other paths */
     MUTATION_HEARD_IS_ANSWER,       /* a peer that sends but cannot receive counts as answering */
     MUTATION_QUEUE_IS_OUTAGE,       /* time in a slow line's queue counts as silence */
+    MUTATION_PIECES_UNHEARD,        /* a peer is not heard while its long message arrives */
     MUTATION_OWN_STALL_COUNTS,      /* the observer's own stall counts as the peer's silence */
     MUTATION_DELAYS_FORGOTTEN,      /* recent delays do not raise the threshold of silence */
     MUTATION_BUSY_UNEXCUSED,        /* a peer that has announced long work gets no more time */

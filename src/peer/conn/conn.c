@@ -3,10 +3,13 @@
 #include "peer/conn/conn.h"
 
 #include "base/mem.h"
+#include "base/mutation.h"
+#include "peer/liveness/peer_table.h"
 #include "peer/transport/link_tcp.h"
 #include "skein/error.h"
 #include "skein/net.h"
 #include "skein/stream.h"
+#include "skein/timer.h"
 
 /* The receive buffer's size limits. A burst of calls that is read in several pieces costs several
  * log entries and syncs, so a shard's connection needs a large buffer. A node has many of those, so
@@ -101,7 +104,8 @@ follow_load(struct peer_conn *conn, struct reader *reader, bool filled)
 }
 
 int
-peer_conn_receive(struct peer_conn *conn, uint32_t limit_bytes, peer_conn_deliver *deliver)
+peer_conn_receive(struct peer_conn *conn, struct peer_table *table, uint32_t limit_bytes,
+                  peer_conn_deliver *deliver)
 {
     struct reader reader = {
         .parser = {.limit_bytes = limit_bytes, .trusted = replica_key_is_set(&conn->key)},
@@ -125,6 +129,10 @@ peer_conn_receive(struct peer_conn *conn, uint32_t limit_bytes, peer_conn_delive
             break;
         }
         rc = deliver_frames(conn, &reader, data, (size_t)n, deliver);
+        /* On a slow line a long message takes seconds, and the answers to pings wait behind it. Its
+         * pieces are then the only sign that the peer is alive. */
+        if (rc == 0 && reader.parser.buf && !mutation_on(MUTATION_PIECES_UNHEARD))
+            peer_table_on_heard(table, conn->node, skein_coarse_now_ns());
         if (rc == 0 && conn->channel == LINK_SHARD)
             follow_load(conn, &reader, (size_t)n >= reader.buffer_bytes);
     }

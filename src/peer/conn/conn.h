@@ -18,6 +18,7 @@
  */
 
 struct bulk_writer;
+struct peer_table;
 struct skein_stream;
 
 /* A zeroed connection is closed. */
@@ -50,10 +51,12 @@ int peer_conn_read_frame(struct peer_conn *conn, uint32_t limit_bytes, struct by
 
 /* Takes a @message, which is borrowed. It must not suspend. An error ends the connection. */
 typedef int peer_conn_deliver(struct peer_conn *conn, struct bytes message);
-/* peer_conn_receive - deliver messages of at most @limit_bytes until the connection ends.
+/* peer_conn_receive - deliver messages of at most @limit_bytes until the connection ends. It tells
+ * @table, which may be NULL, that the peer is heard while a long message arrives.
  * **Returns** why it has: -SKEIN_EEOF, also with `fault` set; the error of the stream or of
  * @deliver. */
-int peer_conn_receive(struct peer_conn *conn, uint32_t limit_bytes, peer_conn_deliver *deliver);
+int peer_conn_receive(struct peer_conn *conn, struct peer_table *table, uint32_t limit_bytes,
+                      peer_conn_deliver *deliver);
 
 /* ---- sending ---- */
 

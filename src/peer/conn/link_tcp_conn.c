@@ -90,8 +90,9 @@ deliver(struct peer_conn *conn, struct bytes message)
 int
 link_tcp_receive(struct peer_conn *conn)
 {
+    const struct link_tcp *tcp = conn->owner;
     conn->fault = NULL;
-    int rc = peer_conn_receive(conn, REPLICA_MESSAGE_BYTES_MAX, deliver);
+    int rc = peer_conn_receive(conn, tcp->peer_table, REPLICA_MESSAGE_BYTES_MAX, deliver);
     if (conn->fault)
         link_tcp_refuse(conn, conn->fault);
     return rc;

@@ -120,7 +120,7 @@ inbound_main(void *arg)
         if (has_source)
             peer_mesh_peer(mesh, conn->node)->source = source.addr;
         peer_mesh_redial(mesh, conn->node);
-        (void)peer_conn_receive(conn, MESH_MESSAGE_BYTES_MAX, deliver);
+        (void)peer_conn_receive(conn, mesh->table, MESH_MESSAGE_BYTES_MAX, deliver);
         mesh->ops->on_lost(mesh->owner, conn->node, false);
         peer_on_lost(mesh->shard, conn->node);
     }
