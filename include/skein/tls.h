@@ -48,8 +48,9 @@ extern "C" {
  *
  * skein_stream_close sends close_notify. To show that the data is incomplete instead, first set
  * SKEIN_SOCKET_LINGER_S to 0 on the handle from skein_stream_socket. If a client has written and
- * has read nothing, its close waits until the server has taken the data, or has taken none for 5 s.
- * It does not wait after a read that followed the last write and had more than 10 ms for an answer.
+ * has read nothing, its close waits until the server has taken the data, or has taken none for 5 s,
+ * which it logs as a possible loss. It does not wait after a read that followed the last write and
+ * had more than 10 ms for an answer.
  */
 
 struct skein_tls;

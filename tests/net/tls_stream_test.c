@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 
 #include "base/mem.h"
+#include "skein/log.h"
 #include "skein/pool.h"
 #include "tests/conformance/stream_suite.h"
 #include "tests/support/net_fixture.h"
@@ -466,6 +467,42 @@ a_client_that_only_writes_loses_nothing(void *check)
     return 0;
 }
 
+static void
+notice_loss(void *is_reported, const char *line, uint64_t line_bytes)
+{
+    static const char field[] = "undelivered_bytes=";
+    *(bool *)is_reported |= memmem(line, line_bytes, field, sizeof field - 1) != NULL;
+}
+
+static int
+a_close_that_gives_up_on_its_server_says_so(void *check)
+{
+    static const char data[1 << 16];
+    bool is_reported = false;
+    struct skein_log_sink sink = skein_log_stderr(SKEIN_LOG_WARN);
+    sink.owner = &is_reported;
+    sink.write = notice_loss;
+    struct skein_log_sink *outer = skein_log_set_sink(&sink);
+    struct tls_pair pair;
+    open_pair(&pair, false);
+    pair.over_tcp = true;
+    if (CHECK(check, tls_pair_connect(&pair))) {
+        /* The server never reads, and its kernel takes less than the client's. */
+        CHECK(check, skein_net_set(skein_stream_socket(pair.ends[1]),
+                                   SKEIN_SOCKET_RECV_BUFFER_BYTES, 4096) == 0);
+        CHECK(check, skein_net_set(skein_stream_socket(pair.ends[0]),
+                                   SKEIN_SOCKET_SEND_BUFFER_BYTES, 5 * sizeof data) == 0);
+        for (int i = 0; i < 3; i++)
+            CHECK(check, skein_stream_write(pair.ends[0], data, sizeof data, net_test_soon()) == 0);
+        skein_stream_close(pair.ends[0]);
+        pair.ends[0] = NULL;
+        CHECK(check, is_reported);
+    }
+    tls_pair_close(&pair);
+    skein_log_set_sink(outer);
+    return 0;
+}
+
 static int (*cases[])(void *) = {contract,
                                  vectors,
                                  tampering,
@@ -475,6 +512,7 @@ static int (*cases[])(void *) = {contract,
                                  prompt_clients_are_not_dropped,
                                  full_unix_socket_ends_cleanly,
                                  a_client_that_only_writes_loses_nothing,
+                                 a_close_that_gives_up_on_its_server_says_so,
                                  pools_see_buffered_bytes};
 
 static void

@@ -4,12 +4,14 @@
 #include "core/owner.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "base/units.h"
 #include "net/progress.h"
 #include "net/tls/transport.h"
+#include "obs/log.h"
 #include "skein/fiber.h"
 #include "skein/shard.h"
 
@@ -360,6 +362,18 @@ make_room_for_alert(struct skein_stream *transport)
         (void)!skein_net_set(handle, SKEIN_SOCKET_SEND_BUFFER_BYTES, 2 * bytes);
 }
 
+static void
+report_stalled_server(struct skein_stream *transport, int64_t bytes)
+{
+    struct skein_endpoint peer;
+    char text[SKEIN_ENDPOINT_TEXT_BYTES];
+    bool is_known = skein_stream_peer(transport, &peer) == 0;
+    obs_log(OBS_WARN, "tls", "closed a stream whose server takes no data, which may lose the rest",
+            "peer=%s undelivered_bytes=%" PRId64 " fix=\"%s\"",
+            is_known ? skein_net_format(&peer, text) : "unknown", bytes,
+            "read the server's answer, or the end of the stream, before you close");
+}
+
 /*
  * A socket that is closed with unread input, or gets input afterwards, is reset, and its unsent
  * data is lost. TLS sends records that no program asks for. A server's session tickets can arrive
@@ -382,8 +396,11 @@ await_delivery(struct tls_stream *s, uint64_t stalled_ns)
         if (bytes < before_bytes)
             stalled_ns = now_ns + DELIVERY_STALL_NS;
         before_bytes = bytes;
-        if (now_ns >= (bytes > 0 ? stalled_ns : quiet_ns))
-            break;
+        if (now_ns < (bytes > 0 ? stalled_ns : quiet_ns))
+            continue;
+        if (bytes > 0)
+            report_stalled_server(s->transport, bytes);
+        break;
     }
     mem_free(waste);
 }
