@@ -23,7 +23,8 @@ map_page(void)
         mmap(NULL, sizeof(*page), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (page == MAP_FAILED)
         return NULL;
-    if (madvise(page, sizeof(*page), MADV_WIPEONFORK) == 0)
+    /* An emulator such as QEMU accepts any advice, even an invalid one, and follows none. */
+    if (madvise(page, sizeof(*page), -1) < 0 && madvise(page, sizeof(*page), MADV_WIPEONFORK) == 0)
         return page;
     munmap(page, sizeof(*page));
 #endif
