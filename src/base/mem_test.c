@@ -133,6 +133,8 @@ need_huge_pages(void)
 {
     if (!HAVE_HUGE_PAGES || access("/sys/kernel/mm/transparent_hugepage", F_OK) < 0)
         skip();
+    if (madvise(NULL, 0, -1) == 0)
+        skip(); /* an emulator accepts any advice, and follows none */
 }
 
 static void
