@@ -83,11 +83,17 @@ allocated_bytes(void)
 #endif
 }
 
+/* Waits until only the acceptor has a stack, because another may be returned a moment after the
+ * last join. A stack that has leaked still counts. */
 static size_t
 count_stacks(const struct soak *soak)
 {
+    uint64_t deadline_ns = skein_deadline_in(5 * SECOND_NS);
     struct skein_stack_stats stats;
-    skein_stack_pool_stats(soak->stacks, SKEIN_STACK_SMALL, &stats);
+    do
+        skein_stack_pool_stats(soak->stacks, SKEIN_STACK_SMALL, &stats);
+    while (stats.used_count > 1 && skein_now_ns() < deadline_ns &&
+           skein_sleep(skein_deadline_in(MS_NS)) == 0);
     return stats.used_count;
 }
 
