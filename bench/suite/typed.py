@@ -65,10 +65,10 @@ def tables(session: Session) -> None:
         return {name: float(ns) for name, ns in re.findall(r"^([\w-]+) ([\d.]+)$", text, re.MULTILINE)}
 
     runs = session.turns(["table"], measure)["table"]
-    rows = session.table("a table of numbers in C++", "typed, ns", "std::map", "ratio")
+    rows = session.table("a table of numbers in C++", "typed, ns", "bare table", "std::map", "ratio")
     for call, floor, goal in ("put", 3, 1.5), ("get", 2, 1):
         costs = [run[call] / run[f"map-{call}"] for run in runs]
-        rows.append([call, median(runs, call), median(runs, f"map-{call}"), spread(costs)])
+        rows.append([call, median(runs, call), median(runs, f"bare-{call}"), median(runs, f"map-{call}"), spread(costs)])
         session.target(f"{call} in a typed table of numbers, to std::map", costs, floor, goal)
 
 

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The CPU time of put and get on 100,000 numbers, in a typed table within one command, and in a
-// std::map. It prints the nanoseconds of each, and takes the flags of one node.
+// std::map, and in the bare table below it. It prints the nanoseconds of each, and takes the flags
+// of one node.
+#include <cstring>
 #include <ctime>
 #include <map>
 
@@ -48,10 +50,32 @@ struct Numbers : skein::machine<> {
     }
 };
 
+// The least that a typed table can cost: its ordered table, with no encoding and no undo log.
+void measure_bare_table()
+{
+    skein_table *table;
+    skein::detail::check(skein_table_open(&table, nullptr, nullptr));
+    char row[17] = "numbers\0P";
+    auto key_of = [&](uint64_t key) {
+        const uint64_t big_endian = __builtin_bswap64(key);
+        std::memcpy(row + 9, &big_endian, sizeof big_endian);
+        return row;
+    };
+    print_best("bare-put", [&](uint64_t key) {
+        skein::detail::check(skein_table_write(table, key_of(key), sizeof row, &key, sizeof key));
+    });
+    print_best("bare-get", [&](uint64_t key) {
+        skein::detail::check(skein_table_read(table, key_of(key), sizeof row, &key, sizeof key));
+        sink = key;
+    });
+    skein_table_close(table);
+}
+
 int argument_count;
 
 int run(void *arguments)
 {
+    measure_bare_table();
     skein::service<Numbers> service;
     char why[SKEIN_WHY_BYTES_MAX];
     skein_node *node;
