@@ -26,6 +26,8 @@ SIZES = 150, 1500, 20000, 300000
 STEP_KEYS_MAX = 400
 # A figure may rise by this share, plus this amount.
 TOLERANCES = {"memory": (0.05, 6), "descriptors": (0, 4), "files": (0.15, 6), "disk": (0.2, 8), "series": (0.02, 0)}
+# The short form lasts less than a minute, in which a busy machine alone moves a node's memory by 10 MiB.
+SHORT_TOLERANCES = TOLERANCES | {"memory": (0.05, 14)}
 
 Form = collections.namedtuple("Form", "cycles steps_per_size step_bytes step_seconds limit_bytes flags")
 # Both loads are paced. A node keeps more memory at a higher rate, so a machine that frees up would look like growth.
@@ -131,10 +133,10 @@ class Load:
         self.visit()
 
 
-def growth(cycles):
+def growth(cycles, tolerances):
     """Compares the last third of the cycles with the third before, and its second half with its first."""
     for count in len(cycles) // 3, len(cycles) // 6:
-        for name, (share, amount) in TOLERANCES.items():
+        for name, (share, amount) in tolerances.items():
             before, after = (statistics.mean(cycle[name] for cycle in part)
                              for part in (cycles[-2 * count:-count], cycles[-count:]))
             if after > before * (1 + share) + amount:
@@ -157,7 +159,8 @@ def endure(nodes, form):
             cycles[node].append({name: statistics.mean(sample[name] for sample in own) for name in TOLERANCES})
             print(f"{time.monotonic() - begun:5.0f} s, cycle {cycle}, node {node}:",
                   ", ".join(f"{name} {value:.0f}" for name, value in cycles[node][-1].items()), flush=True)
-    findings = [f"node {node}: {finding}" for node, own in cycles.items() for finding in growth(own)]
+    tolerances = SHORT_TOLERANCES if form == SHORT else TOLERANCES
+    findings = [f"node {node}: {finding}" for node, own in cycles.items() for finding in growth(own, tolerances)]
     assert not findings, findings
     evicted_count = int(nodes.info(1, "stats")["evicted_keys"])
     assert evicted_count > 0, "the cache was never full"
