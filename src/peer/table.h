@@ -54,7 +54,7 @@ void peer_table_drop_member(struct peer_table *table, uint32_t node);
 struct peer_cluster {
     uint32_t epoch; /* rises with each version; 0 withdraws the list */
     uint32_t count;
-    /* Returns the node at @index, and sets *@out_is_removed if it has been removed for good. */
+    /* Returns the node at @index, and sets *@out_is_removed if it was removed permanently. */
     const struct replica_peer *(*at)(const void *arg, uint32_t index, bool *out_is_removed);
     const void *arg;
 };

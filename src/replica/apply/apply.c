@@ -440,7 +440,7 @@ apply_entries(struct replica *replica, const struct raft_entry *entries, size_t 
     }
     if (replica->parking.has_released && replica->phase != REPLICA_FAILED)
         txn_unpark(replica);
-    /* Do not keep the memory of one long reply for good. */
+    /* Give back the memory that one long reply has taken. */
     if (replica->host->reply.capacity > ENVELOPE_FORWARD_BYTES_MAX)
         wire_writer_deinit(&replica->host->reply);
     if (count > 0)
