@@ -130,13 +130,18 @@ struct skein_machine_extras {
      * with types that would misread its cluster's data. See skein_node_wait_understood. */
     const char *schema;
     void *adoption; /* internal to skein/typed.h */
-    uint64_t reserved[7];
+
+    /* For a service whose machine is a table: its first edition that sends messages
+     * (skein/outbox.h), which is 1 in a new program, or 0 for none. A program that adds messages
+     * raises its edition. Later versions must keep this field as it is. */
+    uint16_t outbox_edition;
+    uint64_t reserved[6];
 };
 
 #define SKEIN_MACHINE_EXTRAS_INIT                                                              \
     {                                                                                          \
         NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, 0, NULL, NULL, NULL, NULL, NULL, \
-            NULL, true, 0, NULL, 0, NULL, NULL, SKEIN_ZEROED                                   \
+            NULL, true, 0, NULL, 0, NULL, NULL, 0, SKEIN_ZEROED                                \
     }
 
 /* skein_replica_open_with, skein_replica_recover_with - like skein_replica_open and

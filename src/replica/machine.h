@@ -350,6 +350,12 @@ struct replica_machine_ops {
     /* The edition from which the replica keeps a feed (replica/feed.h), or 0, and its size. */
     uint16_t feed_edition;
     uint64_t feed_bytes;
+
+    /* The edition from which the machine sends messages (skein/outbox.h); 0 if it never does. */
+    uint16_t outbox_edition;
+    /* accompany - a fiber's function for a struct replica. It runs beside each started replica that
+     * is no witness, and must return when it is cancelled. */
+    void (*accompany)(void *replica);
 };
 
 #endif

@@ -35,7 +35,10 @@ enum command_kind {
     /* A query for the first rows whose keys begin with a prefix. The reply's keys lack that.
      * u32 count | u32 the most bytes of a value | list with the prefix | where to begin after it
      * -> u8 COMMAND_ROWS | (list with a key | list with a value)* */
-    COMMAND_ROWS
+    COMMAND_ROWS,
+    /* These two move messages (api_outbox.h). */
+    COMMAND_DELIVER,
+    COMMAND_SETTLE
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
