@@ -76,13 +76,16 @@ without_debug_info = declare_dependency()
 # Nobody links against the code of the programs, so it needs only the names and lines that a backtrace
 # or a profile shows. It then compiles a sixth faster.
 program_args = []
+# A unit test spends its time in the libraries, and its own code takes longer to optimize than to run.
+unit_test_args = []
 if get_option('debug') and get_option('optimization') != '0'
   # Several links run at once, so a linker's own threads would only compete with each other.
   quick_link_args = ['-Wl,-S'] + cc.get_supported_link_arguments('-Wl,--build-id=none', '-Wl,--no-threads')
   without_debug_info = declare_dependency(compile_args: '-g0', link_args: quick_link_args)
   program_args = ['-g1']
+  unit_test_args = ['-O0']
 endif
-cmocka = declare_dependency(dependencies: [cmocka, without_debug_info])
+cmocka = declare_dependency(compile_args: unit_test_args, dependencies: [cmocka, without_debug_info])
 
 fs = import('fs')
 # A timeout only ends a test that hangs, so it leaves room for a busy machine.
