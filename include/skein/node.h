@@ -4,6 +4,7 @@
 
 #include "skein/admin.h"
 #include "skein/config.h"
+#include "skein/handler.h"
 #include "skein/http_main.h"
 #include "skein/machine.h"
 #include "skein/members.h"
@@ -130,7 +131,9 @@ struct skein_node_options {
     skein_msg_handler *on_message;
     const struct skein_msg_options *messaging; /* the socket's limits */
     struct skein_msg_hook messaging_hook;      /* authenticates each connection, on shard 0 */
-    uint64_t reserved[8];
+    /* The functions that take the machine's outside messages (skein/handler.h). */
+    const struct skein_handler *handlers;
+    uint64_t reserved[7];
 };
 
 #define SKEIN_NODE_OPTIONS_INIT SKEIN_ZEROED
@@ -178,8 +181,8 @@ int skein_node_wait(struct skein_node *node, char out_why[SKEIN_WHY_BYTES_MAX]);
  */
 void skein_node_close(struct skein_node *node);
 
-/* skein_node_current - get the node whose routes, `on_message` or shard hooks run in this runtime.
- * **Returns** NULL before the shard's `start_shard`, and after its `stop_shard`. */
+/* skein_node_current - get the node whose routes, `on_message`, handlers or shard hooks run in this
+ * runtime. **Returns** NULL before the shard's `start_shard`, and after its `stop_shard`. */
 struct skein_node *skein_node_current(void);
 
 /*

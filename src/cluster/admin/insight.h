@@ -100,6 +100,20 @@ void admin_use_service(struct skein_admin *admin, struct admin_service service);
 /* admin_typed_machine - the service's machine if it has a schema, or else NULL. */
 const struct adapter *admin_typed_machine(const struct skein_admin *admin);
 
+/* A service's messages, in the partitions that this node leads. */
+struct admin_outbox {
+    uint64_t waiting_count, later_count, failed_count, bytes;
+    uint64_t age_ms;       /* of the oldest that waits */
+    uint64_t used_percent; /* of the limit, in the fullest partition */
+    uint32_t oldest_partition, fullest_partition;
+};
+/* It runs on shard 0, and may suspend. */
+typedef void admin_outbox_fn(void *arg, struct admin_outbox *out);
+/* admin_use_outbox - for a service that sends messages. @arg outlives @admin. */
+void admin_use_outbox(struct skein_admin *admin, admin_outbox_fn *measure, void *arg);
+/* admin_report_outbox - add the figures and the problems of such a service to @report. */
+void admin_report_outbox(const struct skein_admin *admin, struct node_report *report);
+
 struct admin_insight {
     struct admin_service service;     /* zeroed for the store */
     const struct admin_store *store;  /* NULL for another state machine */
@@ -108,6 +122,8 @@ struct admin_insight {
     const char *files;                     /* or NULL */
     admin_discovery_fn *find_in_discovery; /* NULL without --discover */
     void *discovery_arg;
+    admin_outbox_fn *measure_outbox; /* NULL unless the service sends messages */
+    void *outbox_arg;
 };
 
 struct http_readiness;

@@ -454,7 +454,9 @@ admin_handler admin_record_backup;                                        /* hea
 admin_handler admin_record_shipping, admin_record_inventory, admin_record_rehearsal;
 admin_handler admin_describe_history, admin_read_history; /* op_history.c */
 admin_handler admin_hold_history, admin_erase_history;
-admin_handler admin_list_tables, admin_browse_rows;                            /* op_rows.c */
+admin_handler admin_list_tables, admin_browse_rows; /* op_rows.c */
+/* op_outbox.c */
+admin_handler admin_list_failed_messages, admin_retry_messages, admin_drop_messages;
 admin_handler admin_list_contended_keys;                                       /* op_insight.c */
 admin_handler admin_list_slow_commands, admin_browse_keys, admin_browse_value; /* op_insight.c */
 admin_handler admin_list_events, admin_list_audit, admin_publish_event;        /* events.c */

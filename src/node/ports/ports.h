@@ -56,7 +56,7 @@ static inline bool
 node_has_shard_hooks(const struct skein_node_options *options)
 {
     return node_has_ports(options) || options->state_bytes || options->start_shard ||
-           options->stop_shard;
+           options->stop_shard || options->handlers;
 }
 
 /* ---- ports.c ---- */

@@ -38,7 +38,9 @@ enum command_kind {
     COMMAND_ROWS,
     /* These two move messages (api_outbox.h). */
     COMMAND_DELIVER,
-    COMMAND_SETTLE
+    COMMAND_SETTLE,
+    /* A query for the messages that have failed (api_failed.h). */
+    COMMAND_FAILED
 };
 #define DROP_BYTES (3 + 2 * sizeof(struct partition_bound))
 
