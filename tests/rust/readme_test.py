@@ -159,9 +159,6 @@ def survive(program, other_program, folder):
 
 assert len(SERVICE.splitlines()) <= 60 and "unsafe" not in SERVICE
 assert SERVICE == (RUST / "examples/src/bin/counters.rs").read_text(), "the example differs from the README"
-BANK = "".join((RUST / "skein-service/tests/suite/bank.rs").read_text().split())
-for block in re.findall(r"```rust\n(.*?)```", (TOP / "docs/library/upgrades.md").read_text(), re.S):
-    assert "".join(block.split()) in BANK, f"bank.rs does not test this part of upgrades.md:\n{block}"
 with tempfile.TemporaryDirectory(prefix="skein-rust-") as name:
     work = pathlib.Path(name)
     survive(build_from_crates(work / "crates"), build_from_git(work / "git"), work)

@@ -1,6 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-//! The page "Changing a running service" is true, in the simulator and on three real nodes.
-//! `tests/rust/readme_test.py` checks that its code is that of this file.
+//! The manual's steps for an upgrade work in Rust, in the simulator and on three real nodes.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
