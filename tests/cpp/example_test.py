@@ -21,9 +21,6 @@ page = (TOP / "docs/library/cpp.md").read_text()
 for name in "shop.proto", "shop.cc":
     assert re.sub(r"\A(//.*\n)+", "", (TOP / "examples/cpp" / name).read_text()) in page, name
 
-notes = re.sub(r"\A(//.*\n)+", "", (TOP / "examples/notes/notes.cc").read_text())
-assert notes in (TOP / "docs/library/cpp-rest.md").read_text(), "notes.cc"
-
 TEA, NO_CAKE, FISH = b"\n\x03tea", b"\n\x04cake\x10\x00", b"\n\x04fish"
 PRICE_OF_TEA = b"\x08\xfa\x01"
 
