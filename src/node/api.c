@@ -162,6 +162,8 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
         sets |= NODE_ROWS_TABLE;
     if (user->machine.adapter->extras.schema)
         sets |= NODE_ROWS_TYPED;
+    if (user->machine.adapter->extras.outbox_edition)
+        sets |= NODE_ROWS_OUTBOX;
     if (node_has_ports(options))
         sets |= NODE_ROWS_PORTS;
     if (options->on_message)

@@ -223,6 +223,9 @@ node_machine_check(const struct skein_node_options *options,
         why = "partitions need both options.drop and options.merge; give both or neither";
     else if (has_routing_key && (options->drop || !options->key_of))
         why = "a routing_key needs options.key_of, and replaces options.drop and options.merge";
+    else if (options->drop && adapter_extras(extras).outbox_edition)
+        why = "messages follow their keys only with a routing_key; give that in place of "
+              "options.drop and options.merge";
     else if (!has_routing_key || options->transaction_edition)
         why = partition_api_transaction_objection(options->key_of != NULL,
                                                   options->transaction_edition, ops);

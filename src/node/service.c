@@ -201,6 +201,7 @@ static int
 stop_replicas(void *node, uint64_t deadline_ns)
 {
     struct skein_node *user = user_of(node);
+    node_outbox_stop(user);
     skein_scope_cancel(&user->scope);
     skein_scope_join(&user->scope);
     partition_api_unwatch_shortage(user->machine.partitions);
@@ -228,6 +229,7 @@ static void
 take_limits(struct skein_node *user)
 {
     user->timeout_ns = node_command_timeout_ns(user->node.settings);
+    user->outbox_bytes = user->node.settings->outbox_bytes;
     if (user->machine.adapter->activity)
         activity_set_threshold(user->machine.adapter->activity, user->node.settings->slow_ns);
 }
@@ -340,7 +342,10 @@ manage(struct node *node, struct skein_admin_options *options, char out_why[512]
     if (rc < 0)
         return rc;
     node_cluster_on_started(&user->cluster);
-    return node_ports_start(user, out_why);
+    rc = node_ports_start(user, out_why);
+    if (rc == 0 && !node->is_interrupted)
+        node_outbox_start(user);
+    return rc;
 }
 
 static void
@@ -374,6 +379,7 @@ stop_port(void *node, uint64_t deadline_ns)
     node_departure_stop(&user_of(node)->departure);
     node_cluster_end_waits(&user_of(node)->cluster);
     node_feed_drain(user_of(node));
+    node_outbox_stop(user_of(node));
     node_ports_stop(user_of(node), deadline_ns);
     if (options->stop)
         options->stop(options->arg, deadline_ns);
@@ -400,6 +406,7 @@ node_service_init(struct skein_node *user, const struct skein_machine_extras *ex
         {SKEIN_SHUTDOWN_SHARDS, "replica", stop_replicas},
     };
     node_machine_init(&user->machine, &user->options, extras);
+    node_outbox_init(user);
     binding_tag_state(user);
     user->service = (struct node_service){.name = user->options.machine->name,
                                           .files = &user->machine.adapter->ops,

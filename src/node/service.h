@@ -12,6 +12,7 @@
 #include "node/monitoring/latency.h"
 #include "node/machine.h"
 #include "node/node.h"
+#include "node/outbox/courier.h"
 #include "node/ports/ports.h"
 #include "node/versions.h"
 #include "node/watches.h"
@@ -24,6 +25,7 @@ struct node_shard {
     struct partition_shard *partitions; /* NULL until the shard has a partition map */
     struct transfer_sources sources;
     struct feed_shard *feed; /* node/feed.h */
+    struct node_outbox_shard outbox;
 };
 
 /* The node of skein/node.h: a user's state machine and port as a struct node_service. */
@@ -45,8 +47,9 @@ struct skein_node {
     struct skein_list transactions; /* binding/transaction.c */
     /* In a simulated upgrade, clients must not spend it waiting, and some starts replay the log. */
     bool is_in_rollout, skips_last_checkpoint;
-    _Atomic uint64_t timeout_ns; /* written on shard 0, and read on all */
-    struct skein_shard *shard;   /* shard 0, from the start of the service on */
+    _Atomic uint64_t timeout_ns;   /* written on shard 0, and read on all */
+    _Atomic uint64_t outbox_bytes; /* likewise */
+    struct skein_shard *shard;     /* shard 0, from the start of the service on */
     struct owner_hold hold;
     uint32_t waiter_count;
     struct node_ports ports;

@@ -362,6 +362,13 @@ static const struct skein_option typed_rows[] = {
      node_parse_slowlog, FIELD(slow_ns), 0, 3600000000, 1000, .live = true},
 };
 
+static const struct skein_option outbox_rows[] = {
+    {"outbox-bytes", "BYTES", "1G",
+     "While the stored messages of a partition exceed this, clients' writes that send another are "
+     "refused. The value on the partition's leader counts.",
+     skein_option_bytes, FIELD(outbox_bytes), 4096, UINT64_C(1) << 50, .live = true},
+};
+
 static const struct skein_option password_rows[] = {
     {"http-password-file", "FILE", NULL,
      "Refuse requests to --http that have no credentials. Each line of this file is a password of "
@@ -459,7 +466,7 @@ _Static_assert(BASE_COUNT_OF(common_rows) + BASE_COUNT_OF(partition_rows) +
                        BASE_COUNT_OF(process_rows) + BASE_COUNT_OF(table_rows) +
                        BASE_COUNT_OF(password_rows) + BASE_COUNT_OF(port_rows) +
                        BASE_COUNT_OF(messaging_rows) + BASE_COUNT_OF(signal_rows) +
-                       BASE_COUNT_OF(typed_rows) <=
+                       BASE_COUNT_OF(typed_rows) + BASE_COUNT_OF(outbox_rows) <=
                    NODE_ROW_COUNT_MAX,
                "callers reserve this many");
 
@@ -516,6 +523,8 @@ node_schema(struct skein_option *out_rows, unsigned sets, const struct skein_opt
         count += add_rows(out_rows + count, table_rows, BASE_COUNT_OF(table_rows), 0);
     if (sets & NODE_ROWS_TYPED)
         count += add_rows(out_rows + count, typed_rows, BASE_COUNT_OF(typed_rows), 0);
+    if (sets & NODE_ROWS_OUTBOX)
+        count += add_rows(out_rows + count, outbox_rows, BASE_COUNT_OF(outbox_rows), 0);
     if (sets & NODE_ROWS_PASSWORD)
         count += add_rows(out_rows + count, password_rows, BASE_COUNT_OF(password_rows), 0);
     if (sets & NODE_ROWS_PROCESS)

@@ -51,7 +51,8 @@ struct node_settings {
     struct skein_addr listen;      /* for the service's clients */
     struct replica_peer advertise; /* port 0: not given */
     uint64_t command_timeout_ns, shutdown_timeout_ns;
-    uint64_t slow_ns; /* set only with NODE_ROWS_TYPED */
+    uint64_t slow_ns;      /* set only with NODE_ROWS_TYPED */
+    uint64_t outbox_bytes; /* set only with NODE_ROWS_OUTBOX */
     bool allow_plaintext, allow_unauthenticated, allow_tls12;
     bool allow_anonymous_admin, allow_open_metrics, allow_open_node;
     struct node_metrics metrics;
@@ -76,9 +77,10 @@ enum {
     NODE_ROWS_PASSWORD = 8,
     NODE_ROWS_PORTS = 16,
     NODE_ROWS_MESSAGING = 32,
-    NODE_ROWS_TYPED = 64
+    NODE_ROWS_TYPED = 64,
+    NODE_ROWS_OUTBOX = 128
 };
-#define NODE_ROW_COUNT_MAX 85
+#define NODE_ROW_COUNT_MAX 86
 
 /* node_parse_slowlog - parse the value of --slowlog-us, where -1 stands for UINT64_MAX. */
 int node_parse_slowlog(const struct skein_option *row, const char *text, void *field,

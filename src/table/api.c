@@ -213,8 +213,57 @@ ask_mask(struct skein_table *table, struct bytes key)
 }
 
 int
+table_write_reserved(struct skein_table *table, struct bytes key, struct bytes value)
+{
+    struct table *inner = table->inner;
+    struct table_reserved *reserved = &table->reserved;
+    struct bytes old;
+    skein_assert(table_is_reserved(table, key.data, key.count));
+    int rc =
+        reserved->is_counted ? inner->ops->get(inner, key.data, key.count, &old) : -SKEIN_ENOTFOUND;
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+        return rc;
+    if (rc == 0) {
+        reserved->count--;
+        reserved->bytes -= key.count + old.count;
+        bytes_unref(&old);
+    }
+    table->version++;
+    if (value.count == 0)
+        return inner->ops->remove(inner, key.data, key.count);
+    reserved->count++;
+    reserved->bytes += key.count + value.count;
+    return inner->ops->put(inner, key.data, key.count, value);
+}
+
+/* Counts the reserved rows of @snapshot, which may be NULL, and puts them into the table if
+ * @restores is set. */
+static void
+visit_reserved(struct skein_table *table, struct table_snapshot *snapshot, bool restores)
+{
+    struct table *inner = table->inner;
+    struct table_reserved *reserved = &table->reserved;
+    struct table_cursor *cursor =
+        inner->ops->cursor_open(inner, snapshot, reserved->prefix.data, reserved->prefix.count);
+    struct bytes key, value;
+    int rc = 0;
+    reserved->count = reserved->bytes = 0;
+    while (rc == 0 && (rc = inner->ops->cursor_next(cursor, &key, &value)) == 0 &&
+           table_is_reserved(table, key.data, key.count)) {
+        reserved->count++;
+        reserved->bytes += key.count + value.count;
+        if (restores)
+            rc = inner->ops->put(inner, key.data, key.count, bytes_borrow(value.data, value.count));
+    }
+    inner->ops->cursor_close(cursor);
+    reserved->is_counted = note_failure(table, rc) == 0 || rc == -SKEIN_ENOTFOUND;
+}
+
+int
 table_remove_any(struct skein_table *table, struct bytes key, size_t value_bytes)
 {
+    if (table_is_reserved(table, key.data, key.count))
+        return table_write_reserved(table, key, (struct bytes){0});
     if (table->mask.is_counted && table_hides(table, key.data, key.count)) {
         table->mask.hidden_count--;
         table->mask.hidden_bytes -= key.count + value_bytes;
@@ -253,7 +302,7 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     OWNER_CHECK(table->shard);
     const struct table_ops *ops = table->inner->ops;
     struct bytes value;
-    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
+    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || table_is_reserved(table, key, key_bytes))
         return -SKEIN_ENOTFOUND;
     struct table_guard *guard = guard_of(table);
     if (guard && guard->undo && !table->origin)
@@ -312,6 +361,9 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
         return refuse(table, -SKEIN_ETOOBIG, "a key has at most 64 KiB, and a value 512 MiB");
     const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
+    if (table_is_reserved(table, key, key_bytes))
+        return table->guard ? refuse(table, -SKEIN_EINVALID, "the key is reserved for the outbox")
+                            : table_write_reserved(table, row, bytes_of_public(value));
     bool was_hidden = table_hides(table, key, key_bytes);
     int rc = ask_guard(table, row.data, key_bytes);
     if (rc == 0 && was_hidden && table->guard && table->guard->is_trial) {
@@ -334,7 +386,7 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
 {
     OBJECT_CHECK(table);
     TABLE_CHECK_CURRENT(table);
-    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX)
+    if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || table_is_reserved(table, key, key_bytes))
         return -SKEIN_ENOTFOUND;
     const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
     int rc = ask_guard(table, row.data, key_bytes);
@@ -368,8 +420,15 @@ skein_table_clear(struct skein_table *table)
     if (table->guard && table->guard->undo)
         table_undo_note_clear(table->guard->undo, table->inner);
     table->version++;
-    table->mask.is_counted = false;
-    table->inner->ops->clear(table->inner);
+    table->mask.is_counted = table->reserved.is_counted = false;
+    const struct table_ops *ops = table->inner->ops;
+    bool keeps_reserved = table->guard && table->reserved.prefix.count > 0;
+    struct table_snapshot *before = keeps_reserved ? ops->snapshot_take(table->inner) : NULL;
+    ops->clear(table->inner);
+    if (before) {
+        visit_reserved(table, before, true);
+        ops->snapshot_release(before);
+    }
 }
 
 static void
@@ -402,7 +461,8 @@ count_hidden(struct skein_table *table)
     int rc;
     mask->hidden_count = mask->hidden_bytes = 0;
     while ((rc = ops->cursor_next(cursor, &key, &value)) == 0) {
-        if (!table_hides(table, key.data, key.count))
+        if (!table_hides(table, key.data, key.count) ||
+            table_is_reserved(table, key.data, key.count))
             continue;
         mask->hidden_count++;
         mask->hidden_bytes += key.count + value.count;
@@ -431,8 +491,11 @@ skein_table_stats(struct skein_table *table, struct skein_table_stats *out_stats
     read_stats(table, out_stats);
     if (table->mask.hides && !table->mask.is_counted)
         count_hidden(table);
-    out_stats->key_count -= table->mask.hidden_count;
-    out_stats->data_bytes = amount_less(out_stats->data_bytes, table->mask.hidden_bytes);
+    if (table->reserved.prefix.count > 0 && !table->reserved.is_counted)
+        visit_reserved(table, table->snapshot, false);
+    out_stats->key_count -= table->mask.hidden_count + table->reserved.count;
+    out_stats->data_bytes =
+        amount_less(out_stats->data_bytes, table->mask.hidden_bytes + table->reserved.bytes);
     if (guard_of(table) && guard_of(table)->is_foreign)
         note_count(guard_of(table), out_stats);
 }
@@ -447,6 +510,7 @@ skein_table_snapshot(struct skein_table *table)
     struct skein_table *snapshot = table_publish(table->inner);
     snapshot->origin = table;
     snapshot->snapshot = table->inner->ops->snapshot_take(table->inner);
+    snapshot->reserved = table->reserved;
     snapshot->mask = table->mask;
     snapshot->mask.rule = bytes_ref(table->mask.rule);
     read_stats(table, &snapshot->stats);
@@ -489,13 +553,32 @@ skein_table_cursor_seek(struct skein_table_cursor *cursor, const void *key, size
     cursor->table->inner->ops->cursor_close(old);
 }
 
+/* The reserved rows may be many, so one seek passes them all. */
+static __attribute__((noinline)) void
+pass_reserved(struct skein_table_cursor *cursor)
+{
+    const struct skein_table *table = cursor->table;
+    struct wire_writer after = {0};
+    wire_put_raw(&after, table->reserved.prefix.data, table->reserved.prefix.count);
+    after.data[after.count - 1]++;
+    table->inner->ops->cursor_close(cursor->inner);
+    cursor->inner =
+        table->inner->ops->cursor_open(table->inner, table->snapshot, after.data, after.count);
+    (void)table_cursor_skip_values(table->inner, cursor->inner, cursor->skips_values);
+    wire_writer_deinit(&after);
+}
+
 static int
 next_visible(struct skein_table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
 {
+    const struct skein_table *table = cursor->table;
     int rc;
-    do
-        rc = cursor->table->inner->ops->cursor_next(cursor->inner, out_key, out_value);
-    while (rc == 0 && table_hides(cursor->table, out_key->data, out_key->count));
+    while ((rc = table->inner->ops->cursor_next(cursor->inner, out_key, out_value)) == 0) {
+        if (table_is_reserved(table, out_key->data, out_key->count))
+            pass_reserved(cursor);
+        else if (!table_hides(table, out_key->data, out_key->count))
+            break;
+    }
     return rc;
 }
 

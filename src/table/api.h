@@ -43,6 +43,9 @@ struct table_guard {
     } overview;
     bool wants_undo;     /* the machine has called skein_command_undo */
     bool is_unconverted; /* the request and the rows are not both typed, or both untyped */
+    /* A command that has sent a message while the outbox is over its limit is undone, unless it
+     * `drains`, as everything but a client's new write does. */
+    bool has_sent, is_over_limit, drains;
     /* If `compares` is set, has_changed tells whether any row got another value or was removed. */
     bool compares, has_changed;
     /* before_change - see each change that is not refused. @value is NULL for a removal, whose row
@@ -64,6 +67,14 @@ struct table_mask {
     uint64_t hidden_count, hidden_bytes;
 };
 
+/* The rows under a prefix, which belong to the library. The functions of skein/table.h do not show
+ * them, and do not change them under a guard. */
+struct table_reserved {
+    struct bytes prefix; /* empty if there are none; its last byte is not 0xff */
+    bool is_counted;     /* as in a mask; reset it after changing such rows directly */
+    uint64_t count, bytes;
+};
+
 /* The struct behind the handles of skein/table.h. It wraps an internal table (table/table.h), or a
  * snapshot of such a table. */
 struct skein_table {
@@ -75,7 +86,8 @@ struct skein_table {
     bool is_persisting;
     struct table_guard *guard; /* may be NULL */
     struct table_mask mask;    /* a snapshot keeps the mask of its moment */
-    struct skein_list link;    /* in the list that was passed to table_collect */
+    struct table_reserved reserved;
+    struct skein_list link; /* in the list that was passed to table_collect */
     /* The remaining fields are set only in a snapshot. */
     struct skein_table *origin;
     struct table_snapshot *snapshot;
@@ -101,6 +113,18 @@ table_hides(const struct skein_table *table, const void *key, size_t key_bytes)
     return table->mask.hides &&
            table->mask.hides(&table->mask, bytes_borrow(key ? key : "", key_bytes));
 }
+
+static inline bool
+table_is_reserved(const struct skein_table *table, const void *key, size_t key_bytes)
+{
+    const struct bytes prefix = table->reserved.prefix;
+    return prefix.count > 0 && key_bytes >= prefix.count &&
+           memcmp(key, prefix.data, prefix.count) == 0;
+}
+
+/* table_write_reserved - put a reserved row, or remove it if @value is empty. */
+int table_write_reserved(struct skein_table *table, struct bytes key,
+                         struct bytes value) SKEIN_MUST_CHECK;
 
 /* table_remove_any - remove a row, even a hidden one, whose value has @value_bytes. */
 int table_remove_any(struct skein_table *table, struct bytes key,

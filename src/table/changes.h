@@ -20,7 +20,10 @@ enum table_change_kind {
     TABLE_CHANGE_BEFORE, /* the row that the next change replaces or removes */
     /* Only in a journal (replica/api/adapter.h): a command, and the note that it was undone. */
     TABLE_CHANGE_COMMAND,
-    TABLE_CHANGE_UNDONE
+    TABLE_CHANGE_UNDONE,
+    /* Not rows, but a message that is sent, and one whose name is cancelled (skein/outbox.h). */
+    TABLE_CHANGE_MESSAGE,
+    TABLE_CHANGE_CANCEL
 };
 
 struct table_change {

@@ -101,7 +101,7 @@ save_rows(struct table *table, struct table_snapshot *snapshot, struct table_ran
             key_count--;
             continue;
         }
-        value = map ? map(context, value) : value;
+        value = map ? map(context, key, value) : value;
         row_bytes += ENTRY_HEAD_BYTES + key.count + value.count;
         rc = save_entry(&saver, key, value);
         saved_count++;

@@ -56,7 +56,7 @@ struct table_range {
 /* table_stream_save_mapped - like table_stream_save, but save only the next rows of @range, and
  * replace each value by the result of @map. That result must stay valid until the next call of
  * @map. @range and @map may each be NULL. */
-typedef struct bytes (*table_stream_map_fn)(void *context, struct bytes value);
+typedef struct bytes (*table_stream_map_fn)(void *context, struct bytes key, struct bytes value);
 int table_stream_save_mapped(struct table *table, struct table_snapshot *snapshot,
                              struct table_range *range, table_stream_map_fn map,
                              table_stream_write_fn write, void *context) SKEIN_MUST_CHECK;

@@ -39,6 +39,9 @@ feed_sim = executable('feed_sim', 'feed_sim.c', dependencies: [without_debug_inf
 test('node/feed_sim', feed_sim, args: ['--seeds', '6', '--jobs', '1'],
   suite: ['unit', 'unsanitized'], timeout: 300)
 test('node/feed_hunt', feed_sim, args: ['--hunt', '600'], suite: 'soak', timeout: 3600)
+test('node/outbox', executable('node_outbox_test', 'outbox_test.c',
+  dependencies: [without_debug_info, node, sim_user, cmocka]), suite: 'unit', timeout: 300,
+  env: {'LSAN_OPTIONS': 'detect_leaks=0'})
 test('node/extras', executable('node_extras_test', 'extras_test.c',
   dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})

@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "base/options.h"
 #include "base/usage.h"
 #include "core/owner.h"
 #include "core/story.h"
@@ -123,6 +122,15 @@ adapter_running(void)
 {
     skein_assert(running);
     return running;
+}
+
+struct adapted *
+adapter_writing(const struct bytes **out_command)
+{
+    const struct table_guard *guard =
+        running && running->adapter->is_table ? ((struct skein_table *)running->user)->guard : NULL;
+    *out_command = applying;
+    return guard && (applying || guard->drains) ? running : NULL;
 }
 
 uint16_t
@@ -323,6 +331,8 @@ free_adapted(struct adapted *adapted)
     table_undo_deinit(&adapted->undo);
     wire_writer_deinit(&adapted->audited_changes);
     wire_writer_deinit(&adapted->emission.records);
+    wire_writer_deinit(&adapted->outbox.staged);
+    outbox_rows_deinit(&adapted->outbox.rows);
     mem_free(adapted);
 }
 
@@ -345,6 +355,8 @@ adapter_open(void **out_machine, const char *dir, void *config)
     table_collect(&adapted->tables);
     int rc = open_user(config, dir, &adapted->user);
     table_collect(NULL);
+    if (rc >= 0 && adapted->adapter->extras.outbox_edition)
+        adapter_outbox_init(adapted);
     if (rc < 0)
         free_adapted(adapted);
     else
@@ -510,8 +522,9 @@ adapter_dry_run(struct adapted *adapted, const struct replica_command *at, struc
     }
     guard_end(adapted, guard, at->time_ms);
     adapted->is_in_trial = false;
-    bool grows =
-        guard->has_skipped_write || table_machine_count_bytes(adapted->user) > before_bytes;
+    adapter_outbox_end(adapted, false, 0);
+    bool grows = guard->has_sent || guard->has_skipped_write ||
+                 table_machine_count_bytes(adapted->user) > before_bytes;
     adapter_undo_revert(adapted);
     return grows && !guard->has_skipped_clear;
 }
@@ -569,6 +582,8 @@ adapter_end_unit(struct adapted *adapted, const struct replica_command *command,
 {
     guard_end(adapted, guard, command->time_ms);
     adapter_undo_end(adapted, command, guard, out, reply_at);
+    if (adapted->outbox.staged.count > 0)
+        adapter_outbox_end(adapted, adapter_undo_cause(guard) == UNDO_NONE, command->time_ms);
     if (adapted->emission.log)
         adapter_feed_end(adapted, guard, out);
     if (audit_is_on())
@@ -587,6 +602,7 @@ adapter_apply_guarded(struct adapted *adapted, const struct replica_command *com
 {
     size_t reply_at = out ? out->count : 0;
     guard->compares = watches_command(adapted, command->data);
+    guard->drains |= command->record != NULL;
     adapter_begin_unit(adapted, guard);
     adapter_run_command(adapted, command, guard, out);
     adapter_end_unit(adapted, command, guard, out, reply_at);
@@ -600,7 +616,7 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     struct adapted *adapted = machine;
     struct adapter *adapter = adapted->adapter;
     const struct skein_command one = outer(step);
-    struct table_guard guard = {0};
+    struct table_guard guard = {.drains = true};
     if (step->edition > adapter->upgrade.highest_edition)
         adapter->upgrade.highest_edition = step->edition;
     /* Even without a migration, the new edition may change when the next timer is due. */
@@ -619,6 +635,7 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
     adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
     note_callback(NULL, NULL);
     guard_end(adapted, &guard, step->time_ms);
+    adapter_outbox_end(adapted, true, step->time_ms);
     adapter_feed_end(adapted, &guard, NULL);
     owner_forbid_suspending(NULL);
     /* One entry may run a step for each of several editions. */
@@ -795,55 +812,6 @@ adapter_is_full(void *machine)
 
 /* ---- the table of functions ---- */
 
-struct skein_machine_extras
-adapter_extras(const struct skein_machine_extras *extras)
-{
-    return extras ? *extras : (struct skein_machine_extras)SKEIN_MACHINE_EXTRAS_INIT;
-}
-
-const char *
-adapter_objection(const struct skein_machine_ops *ops, const struct skein_machine_extras *extras)
-{
-    const char *fault = OPTIONS_FAULT(machine_ops, ops);
-    if (!fault)
-        fault = OPTIONS_FAULT(machine_extras, extras);
-    if (fault)
-        return fault;
-    const struct skein_machine_extras whole = adapter_extras(extras);
-    extras = &whole;
-    if (!extras->next_timer_ms != !extras->timer_command)
-        return "timers need both next_timer_ms and timer_command";
-    if (extras->digest_value && (extras->digest || !table_machine_is(ops, extras)))
-        return "digest_value is for a machine that is a table, and has no digest of its own";
-    if (extras->merge_value && !extras->routing_key)
-        return "merge_value is for a table with a routing_key";
-    if ((extras->feed_rows || extras->feed_bytes) && !extras->feed_edition)
-        return "a feed needs feed_edition, which is 1 in a new program";
-    if (extras->feed_edition > 1 && ops && extras->feed_edition > ops->edition)
-        return "feed_edition is above the machine's edition";
-    if (extras->feed_bytes > FEED_LOG_BYTES_MAX)
-        return "feed_bytes is at most 64 MiB";
-    if (table_machine_is(ops, extras))
-        return NULL;
-    if (extras->schema)
-        return "schema is for a machine that is a table, which has only apply and query";
-    if (extras->feed_rows)
-        return "feed_rows is for a machine that is a table; any other calls skein_feed_emit";
-    if (extras->convert)
-        return "convert is for a machine that is a table; any other has snapshot_load";
-    if (extras->routing_key)
-        return "routing_key is for a machine that is a table, which has only apply and query";
-    bool is_always_durable = extras->open_durable && !extras->is_durable;
-    if (!ops || !(ops->open || is_always_durable) || !ops->apply || !ops->query ||
-        !ops->snapshot_save || !ops->snapshot_load || !ops->close)
-        return "a machine needs all six callbacks, or only apply and query if it is a table";
-    if ((extras->open_durable || extras->persist || extras->position || extras->throttle ||
-         extras->is_full || extras->is_durable) &&
-        !(extras->open_durable && extras->persist && extras->position))
-        return "a durable machine needs open_durable, persist and position";
-    return NULL;
-}
-
 void
 adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
              const struct skein_machine_extras *extras, void *config)
@@ -865,6 +833,7 @@ adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                                 .extras = adapter_extras(extras),
                                 .config = config};
     adapter->ops.replies_only_to_callers = !adapter->extras.replies_on_all_nodes;
+    adapter->ops.outbox_edition = adapter->extras.outbox_edition;
     adapter->ops.feed_edition = adapter->extras.feed_edition;
     adapter->ops.feed_bytes =
         adapter->extras.feed_bytes ? adapter->extras.feed_bytes : FEED_LOG_BYTES_DEFAULT;

@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "replica/feed/format.h"
 #include "replica/machine.h"
+#include "replica/outbox/rows.h"
 #include "skein/fiber.h"
 #include "skein/machine.h"
 #include "table/undo.h"
@@ -23,6 +24,7 @@
 struct activity;
 struct adapted;
 struct feed_log;
+struct table_change;
 struct table_guard;
 
 struct skein_reply {
@@ -69,6 +71,8 @@ struct adapter {
     void *owner; /* for a layer above */
     /* update_mask - called before the user's code sees its table (table/api.h); may be NULL. */
     void (*update_mask)(struct adapted *adapted);
+    /* key_of - the service's function of that name; may be NULL. */
+    size_t (*key_of)(const struct adapted *adapted, struct bytes command, const void **out_key);
 };
 
 /* What the running command has emitted (adapter_feed.c). */
@@ -115,6 +119,10 @@ struct adapted {
     } compacted;
     struct adapter_timer_watch timer_watch;
     struct adapter_emission emission;
+    struct {
+        struct outbox_rows rows;
+        struct wire_writer staged; /* what the running command has sent (table/changes.h) */
+    } outbox;
     struct wire_writer audited_changes; /* of the running command, in a simulation */
     uint64_t story_line; /* of the last command, if this replica was the first to apply it */
     uint64_t audited_fault_count; /* mem_fault_count when that command began */
@@ -130,6 +138,9 @@ void adapter_init(struct adapter *adapter, const struct skein_machine_ops *ops,
                   const struct skein_machine_extras *extras, void *config);
 /* adapter_running - the machine whose callback runs on this thread. */
 struct adapted *adapter_running(void);
+/* adapter_writing - the table whose `apply` or `migrate` runs on this thread, or NULL.
+ * *@out_command is NULL in `migrate`. */
+struct adapted *adapter_writing(const struct bytes **out_command);
 /* adapter_choose_storage - make `ops` durable if the machine wants that. Call it once the user's
  * config is complete, and not for a witness. */
 void adapter_choose_storage(struct adapter *adapter);
@@ -268,6 +279,25 @@ void adapter_feed_skip(struct adapted *adapted);
 void adapter_put_place(struct adapted *adapted, struct wire_writer *out);
 bool adapter_take_place(struct bytes *reply, struct feed_place *out_place);
 
+/* ---- adapter_outbox.c ---- */
+
+/* adapter_outbox_init - reserve the rows of a table that has an outbox_edition, once it is open. */
+void adapter_outbox_init(struct adapted *adapted);
+/* adapter_has_outbox - whether the machine has an outbox_edition, and that is in force. */
+bool adapter_has_outbox(const struct adapted *adapted);
+/* adapter_outbox_rows - the rows of a machine with an outbox_edition, as of the last entry. */
+struct outbox_rows *adapter_outbox_rows(struct adapted *adapted);
+/* adapter_outbox_slot_of - the hash slot of the key of @command, or @own_slot if it has none. */
+uint16_t adapter_outbox_slot_of(const struct adapted *adapted, struct bytes command,
+                                uint16_t own_slot);
+/* adapter_outbox_stage - add a TABLE_CHANGE_MESSAGE or a TABLE_CHANGE_CANCEL to the running unit.
+ */
+void adapter_outbox_stage(struct adapted *adapted, const struct table_change *change);
+/* adapter_outbox_end - store or forget what a unit has staged. */
+void adapter_outbox_end(struct adapted *adapted, bool is_kept, uint64_t time_ms);
+/* adapter_partition - the number of the machine's partition, which is 0 without partitions. */
+uint32_t adapter_partition(const struct adapted *adapted);
+
 /* ---- adapter_save.c ---- */
 
 /* These three are functions of `ops`. */
@@ -286,7 +316,8 @@ enum undo_cause {
     UNDO_FOREIGN_READ,
     UNDO_WANTED,
     UNDO_LOCKED_ROW, /* the trial has changed a row that another transaction has locked */
-    UNDO_UNCONVERTED
+    UNDO_UNCONVERTED,
+    UNDO_OUTBOX_FULL
 };
 
 /* adapter_has_undo - whether the machine is a table, and its edition reports causes to callers. */

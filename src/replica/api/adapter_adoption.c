@@ -54,6 +54,8 @@ adapter_key_fn *
 adapter_routing_key(const struct adapter *adapter, struct bytes row_key)
 {
     const struct adoption *adoption = adapter->extras.adoption;
+    if (adapter->extras.outbox_edition && outbox_is_row(row_key))
+        return outbox_routing_key;
     if (adoption && !adoption->is_typed_row(adapter->config, row_key))
         return adoption->extras.routing_key;
     return adapter->extras.routing_key;

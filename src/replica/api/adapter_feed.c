@@ -57,7 +57,8 @@ stage_clear(struct adapted *adapted)
     int rc;
     while ((rc = table->ops->cursor_next(cursor, &key, &value)) == 0 &&
            is_emitted_row(adapted, key) && !adapted->emission.is_too_long)
-        if (!table_hides(adapted->user, key.data, key.count))
+        if (!table_hides(adapted->user, key.data, key.count) &&
+            !table_is_reserved(adapted->user, key.data, key.count))
             stage(adapted, FEED_REMOVAL, key, (struct bytes){0});
     table->ops->cursor_close(cursor);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND && adapted->failure == 0)

@@ -43,7 +43,7 @@ static bool
 next_lock(struct wire_reader *in, uint64_t *out_hash)
 {
     for (struct table_change change; table_change_next(in, &change);) {
-        if (change.kind == TABLE_CHANGE_RECORD || change.kind == TABLE_CHANGE_BEFORE)
+        if (change.kind > TABLE_CHANGE_CLEAR) /* it changes no row */
             continue;
         *out_hash = TXN_ALL;
         if (change.kind != TABLE_CHANGE_CLEAR)
@@ -128,7 +128,7 @@ uint64_t
 adapter_row_blocker(struct adapted *adapted, const struct replica_command *command)
 {
     struct wire_writer list = {0}, changes = {0};
-    struct table_guard guard = {.changes = &changes};
+    struct table_guard guard = {.changes = &changes, .drains = true};
     uint64_t blocker = 0;
     if (!needs_row_locks(adapted))
         return 0;
@@ -197,6 +197,7 @@ run_again(struct adapted *adapted, struct replica_command command, struct txn_lo
     struct wire_writer changes = {0}, replies = {0};
     if (needs_row_locks(adapted))
         guard->changes = &changes;
+    guard->drains = true;
     adapter_begin_unit(adapted, guard);
     while (adapter_may_go_on(guard) &&
            adapter_next_command(&in, adapted->adapter->command_prefix.count, &command.data)) {
@@ -231,6 +232,11 @@ make_change(struct adapted *adapted, const struct table_change *change)
         break;
     case TABLE_CHANGE_RECORD:
         (void)adapter_feed_emit(adapted, key, value);
+        break;
+    case TABLE_CHANGE_MESSAGE:
+    case TABLE_CHANGE_CANCEL:
+        if (adapter_has_outbox(adapted))
+            adapter_outbox_stage(adapted, change);
         break;
     default:
         break;

@@ -25,10 +25,10 @@ static const uint8_t marker[] = {0xff, 's', 'k', 'e', 'i', 'n',  0,    'u',
 bool
 adapter_has_undo(const struct adapted *adapted)
 {
-    /* No release before that edition could run a machine with a schema. */
+    /* No release before that edition could run a machine with a schema or an outbox. */
     return adapted->adapter->is_table &&
            (!adapted->replica || adapter_extras_in_force(adapted)->schema ||
-            adapted->replica->edition.log >= REPLICA_EDITION_UNDO);
+            adapted->replica->edition.log >= REPLICA_EDITION_UNDO || adapter_has_outbox(adapted));
 }
 
 void
@@ -47,7 +47,9 @@ adapter_undo_cause(const struct table_guard *guard)
         return guard->refused_code == -SKEIN_ETOOBIG ? UNDO_TOO_BIG : UNDO_FORBIDDEN;
     if (guard->has_read_foreign)
         return UNDO_FOREIGN_READ;
-    return guard->wants_undo ? UNDO_WANTED : UNDO_NONE;
+    if (guard->wants_undo)
+        return UNDO_WANTED;
+    return guard->is_over_limit ? UNDO_OUTBOX_FULL : UNDO_NONE;
 }
 
 void
@@ -151,6 +153,10 @@ adapter_undo_error(enum undo_cause cause)
         return failure_record(-SKEIN_ENOMEM, 0,
                               "a node is short of memory or disk space, so writes that add data "
                               "are refused");
+    case UNDO_OUTBOX_FULL:
+        return failure_record(-SKEIN_ENOMEM, 0,
+                              "too many messages are waiting (--outbox-bytes), so writes that send "
+                              "another are refused");
     case UNDO_FOREIGN_READ:
         return failure_record(
             -SKEIN_EINVALID, 0,

@@ -105,9 +105,11 @@ struct digesting {
 };
 
 static struct bytes
-map_value(void *arg, struct bytes value)
+map_value(void *arg, struct bytes key, struct bytes value)
 {
     struct digesting *digesting = arg;
+    if (table_is_reserved(digesting->adapted->user, key.data, key.count))
+        return value;
     return adapter_canonical_value(digesting->adapted, value, &digesting->scratch);
 }
 

@@ -300,6 +300,8 @@ adapt(struct adapter *adapter, const struct skein_machine_ops *ops,
       const struct skein_machine_extras *extras, void *config, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     const char *why = adapter_objection(ops, extras);
+    if (!why && extras && extras->outbox_edition)
+        why = "only a node of skein/node.h delivers messages; leave outbox_edition 0 here";
     if (why) {
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", why);
         return -SKEIN_EINVALID;

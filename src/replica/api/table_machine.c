@@ -115,6 +115,7 @@ add_entries(struct loading loading)
                  ? table_stream_load(NULL, &limits, read_from_source, merge_entry, &loading)
                  : table_stream_load(table->inner, &limits, read_from_source, NULL, &loading);
     table->user_count--;
+    table->reserved.is_counted = false;
     return rc;
 }
 

@@ -359,6 +359,9 @@ start_fibers(struct host *host, char out_why[512])
     if (host->options.machine_ops->timer && rc == 0)
         rc = skein_spawn(&host->scope, "timer", log_timer_run_machine, host->groups[0],
                          SKEIN_STACK_LARGE);
+    void (*accompany)(void *) = host->options.witness ? NULL : host->options.machine_ops->accompany;
+    for (uint32_t i = 0; accompany && i < host->group_count && rc == 0; i++)
+        rc = skein_spawn(&host->scope, "companion", accompany, host->groups[i], SKEIN_STACK_LARGE);
     if (host->options.machine_ops->persist && host->options.machine_ops->measure && rc == 0)
         rc = skein_spawn(&host->scope, "waste", waste_run, host, SKEIN_STACK_LARGE);
     if (host->options.scrub_period_ns > 0 && rc == 0)

@@ -8,6 +8,7 @@
 #include "base/hash/hash_slot.h"
 
 #define MESSAGE_VERSION 1u
+#define MESSAGE_FIXED_BYTES (3u + 2 * OUTBOX_ID_BYTES + 3 * 2 + 2 * 8 + 5 * 2)
 #define CRC16_POLYNOMIAL 0x11021u
 
 /* ---- keys ---- */
@@ -100,6 +101,13 @@ outbox_put_next_queue(struct wire_writer *out, struct bytes key)
     outbox_put_id(out, (struct outbox_id){UINT64_MAX, UINT64_MAX});
 }
 
+uint16_t
+outbox_to_slot_of(struct bytes key)
+{
+    skein_assert(key.count >= OUTBOX_PREFIX_BYTES + 3);
+    return __builtin_bswap16((uint16_t)wire_load(key.data + OUTBOX_PREFIX_BYTES + 1, 2));
+}
+
 /* ---- messages ---- */
 
 static void
@@ -124,6 +132,14 @@ get_id(struct wire_reader *in)
     struct outbox_id id = {.number = __builtin_bswap64(wire_get_u64(in))};
     id.lineage = __builtin_bswap64(wire_get_u64(in));
     return id;
+}
+
+size_t
+outbox_encoded_bytes(const struct outbox_message *message)
+{
+    return MESSAGE_FIXED_BYTES + message->from.count + message->handler.count +
+           message->name.count + message->idempotency_key.count + message->reason.count +
+           message->data.count;
 }
 
 void

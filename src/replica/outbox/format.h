@@ -106,6 +106,10 @@ void outbox_put_key(struct wire_writer *out, const struct outbox_message *messag
  * which is in TO_KEY, OWN or OUTSIDE, and precedes the next queue. */
 void outbox_put_next_queue(struct wire_writer *out, struct bytes key);
 
+/* outbox_to_slot_of - the destination in the @key of a row in TO_KEY or OWN. */
+uint16_t outbox_to_slot_of(struct bytes key);
+
+size_t outbox_encoded_bytes(const struct outbox_message *message);
 void outbox_encode(struct wire_writer *out, const struct outbox_message *message);
 /* outbox_decode - **Returns** false if @value, which may be any bytes, is no message. */
 bool outbox_decode(struct bytes value, struct outbox_message *out_message);

@@ -89,8 +89,6 @@ enum outbox_area outbox_queue_area(const struct outbox_message *message);
  */
 bool outbox_mark(struct outbox_rows *rows, const struct outbox_message *message, uint16_t first,
                  uint16_t end);
-/* outbox_is_marked - whether outbox_mark would return false. */
-bool outbox_is_marked(struct outbox_rows *rows, const struct outbox_message *message);
 
 /* The pressure is 0, or 1 if the partition's messages exceed their limit, or else one more than
  * that of a partition which it sends to. Clients may send messages only while it is 0. */

@@ -12,6 +12,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
+#include "cluster/partition/api/api_outbox.h"
 #include "cluster/partition/api/api_shortage.h"
 #include "cluster/partition/api/api_table.h"
 #include "cluster/partition/api/commands.h"
@@ -98,6 +99,12 @@ has_kind(struct bytes command, enum command_kind kind)
     return command.count > 0 && command.data[0] == kind;
 }
 
+static bool
+moves_messages(struct bytes command)
+{
+    return has_kind(command, COMMAND_DELIVER) || has_kind(command, COMMAND_SETTLE);
+}
+
 static struct bytes
 body_of(struct bytes command)
 {
@@ -117,6 +124,8 @@ machine_apply(void *machine, const struct replica_command *command, struct wire_
         partition_run_strays(adapted, body_of(command->data), true, reply);
     } else if (has_kind(command->data, COMMAND_LOAD)) {
         partition_run_load(adapted, body_of(command->data), true, reply);
+    } else if (moves_messages(command->data)) {
+        partition_outbox_apply(adapted, command, reply);
     }
 }
 
@@ -150,7 +159,8 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
 {
     const struct adapted *adapted = machine;
     bool has_scopes = replica_edition(adapted->replica).log >= REPLICA_EDITION_SERVICES;
-    const void *key = NULL;
+    if (writes && moves_messages(command))
+        return partition_outbox_blocker(machine, locks, command);
     if (has_scopes && writes && has_kind(command, COMMAND_LOAD))
         return txn_locks_blocker(locks, TXN_ALL, true);
     /* The user's `drop` may change any row, such as a total that a trial has changed too. */
@@ -160,7 +170,16 @@ machine_blocker(void *machine, const struct txn_locks *locks, struct bytes comma
         return txn_locks_blocker(locks, TXN_ALL, true);
     if (!unwrap_any(command, writes, &command))
         return 0;
-    size_t key_bytes = partition_key_of(adapted, command, &key);
+    return partition_user_blocker(adapted, locks, command, writes);
+}
+
+uint64_t
+partition_user_blocker(const struct adapted *adapted, const struct txn_locks *locks,
+                       struct bytes command, bool writes)
+{
+    bool has_scopes = replica_edition(adapted->replica).log >= REPLICA_EDITION_SERVICES;
+    const void *key = NULL;
+    size_t key_bytes = adapted->adapter->key_of ? partition_key_of(adapted, command, &key) : 0;
     if (!key || (has_scopes && writes && partition_is_timer(adapted, command)))
         return txn_locks_blocker(locks, TXN_ALL, writes);
     /* With key ranges, and in the logs of release 0.8.0, a lock covers only its key. */
@@ -309,6 +328,7 @@ create(const struct skein_partitions_options *options, const struct skein_machin
     struct adapter *adapter = &node->handle.adapter;
     adapter_init(adapter, options->replica.machine, extras, options->replica.machine_config);
     adapter->command_prefix = bytes_borrow(&prefix, 1);
+    adapter->key_of = options->key_of ? partition_key_of : NULL;
     adapter->ops.apply = machine_apply;
     adapter->ops.query = machine_query;
     adapter->ops.txn_edition = options->transaction_edition;

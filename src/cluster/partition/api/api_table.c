@@ -109,6 +109,16 @@ partition_table_apply(struct adapted *adapted, const struct replica_command *com
     adapter_apply_guarded(adapted, command, &rule.guard, reply);
 }
 
+enum undo_cause
+partition_table_deliver(struct adapted *adapted, const struct replica_command *command,
+                        struct wire_writer *reply)
+{
+    struct slot_rule rule = {.guard.drains = true};
+    aim_write(adapted, command->data, &rule.guard);
+    adapter_apply_guarded(adapted, command, &rule.guard, reply);
+    return adapter_undo_cause(&rule.guard);
+}
+
 /* Whether @query gives @answer again under a copy of @guard. */
 static bool
 answers_again(struct adapted *adapted, const struct replica_command *query,
@@ -304,6 +314,7 @@ end_rows(void *machine, struct bytes fields, bool is_consistent)
 {
     struct adapted *adapted = machine;
     ((struct skein_table *)adapted->user)->version++;
+    ((struct skein_table *)adapted->user)->reserved.is_counted = false;
     adapted->change_count++;
     skein_wake_all(&adapted->changed);
     if (is_consistent && adapted->alarm)

@@ -14,6 +14,11 @@
  * only entries of its key's hash slot. */
 void partition_table_apply(struct adapted *adapted, const struct replica_command *command,
                            struct wire_writer *reply);
+/* partition_table_deliver - the same for a message, which passes the outbox's limit.
+ * **Returns** why it was undone. */
+enum undo_cause partition_table_deliver(struct adapted *adapted,
+                                        const struct replica_command *command,
+                                        struct wire_writer *reply);
 /* partition_table_query - answer a user's query. The caller passes the reply to
  * adapter_take_answer. */
 void partition_table_query(struct adapted *adapted, const struct replica_command *query,

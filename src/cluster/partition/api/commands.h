@@ -51,6 +51,9 @@ const struct skein_partitions_options *partition_api_options_of(const struct ada
 size_t partition_key_of(const struct adapted *adapted, struct bytes command, const void **out_key);
 /* partition_is_timer - a timer may change anything, whatever `key_of` makes of its command. */
 bool partition_is_timer(const struct adapted *adapted, struct bytes command);
+/* partition_user_blocker - the lock that a user's @command or query waits for, or 0. */
+uint64_t partition_user_blocker(const struct adapted *adapted, const struct txn_locks *locks,
+                                struct bytes command, bool writes);
 const struct adapter *partition_api_adapter(const struct skein_partitions *node);
 
 /* partition_api_placed_request - partition_api_request, and the place that a read has seen or that
