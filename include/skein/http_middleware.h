@@ -161,7 +161,9 @@ int skein_http_serve_precompressed(struct skein_http_exchange *x, void *files_op
 
 struct skein_http_send_file_options {
     /* If this directory is set, the path is relative to it and may be a client's text: a path with
-     * ".." or a hidden name is not found. NULL: the path is used unchecked. */
+     * ".." or a hidden name is not found. HTML, SVG and XML then get the header
+     * "Content-Security-Policy: sandbox", unless you set `content_type` or a policy of your own.
+     * NULL: the path is used unchecked. */
     const char *root;
     const char *content_type;  /* NULL: chosen by the path's extension */
     const char *download_name; /* any text; browsers save the file under it. NULL: they show it */

@@ -109,6 +109,27 @@ remembered_tag(const char *root)
     FINISH(GET("/s/built", HEADERS("If-None-Match", tag)), 200, text);
 }
 
+/* With a constant time, a change in any part of a long file gives a new ETag. */
+static void
+late_change(const char *root)
+{
+    static char text[200001];
+    static const size_t offsets[] = {65535, 65536, 140000, 199999};
+    char tag[64];
+    store_at_fixed_time(root, memset(text, 'a', sizeof(text) - 1));
+    for (size_t i = 0; i < BASE_COUNT_OF(offsets); i++) {
+        struct skein_http_exchange *x = GET("/s/built", NULL);
+        REQUIRE(x && skein_http_status(x) == 200);
+        snprintf(tag, sizeof(tag), "%s", skein_http_header(x, "etag"));
+        FINISH(x, 200, text);
+        store_at_fixed_time(root, text);
+        FINISH(GET("/s/built", HEADERS("If-None-Match", tag)), 304, "");
+        text[offsets[i]] = 'b';
+        store_at_fixed_time(root, text);
+        FINISH(GET("/s/built", HEADERS("If-None-Match", tag)), 200, text);
+    }
+}
+
 static void
 store_with_time(const char *root, const char *name, struct timespec time)
 {
@@ -234,7 +255,10 @@ static int
 send_chosen(struct skein_http_exchange *x, void *root)
 {
     struct skein_http_send_file_options options = {.root = root,
+                                                   .content_type = skein_http_query(x, "type"),
                                                    .download_name = skein_http_query(x, "as")};
+    if (skein_http_query(x, "policy"))
+        skein_http_set_header(x, "Content-Security-Policy", skein_http_query(x, "policy"));
     if (skein_http_query(x, "gone"))
         skein_http_set_status(x, 410);
     return skein_http_send_file(x, skein_http_query(x, "name"), &options);
@@ -256,6 +280,31 @@ chosen_files(const char *root)
     EXPECT_TEXT(skein_http_header(x, "content-disposition"),
                 "attachment; filename=\"_____a: b\"; filename*=UTF-8''%C3%A9%22%0D%0Aa%3A%20b");
     FINISH(x, 200, "model");
+}
+
+/* A page that a client has named cannot run scripts, unless the handler decides otherwise. */
+static void
+sandboxed_files(const char *root)
+{
+    static const char *const names[] = {"up.html", "up.SVG", "up.xml", "up.pdf"};
+    static const char *const policies[][2] = {
+        {"/one?name=up.html", "sandbox"},
+        {"/one?name=up.SVG", "sandbox"},
+        {"/one?name=up.xml", "sandbox"},
+        {"/one?name=up.pdf", "none"},
+        {"/one?name=up.html&type=text/html", "none"},
+        {"/one?name=up.html&policy=img-src+*", "img-src *"},
+        {"/s/up.html", "none"},
+    };
+    for (size_t i = 0; i < BASE_COUNT_OF(names); i++)
+        store(root, names[i], "page");
+    for (size_t i = 0; i < BASE_COUNT_OF(policies); i++) {
+        struct skein_http_exchange *x = GET(policies[i][0], NULL);
+        REQUIRE(x);
+        const char *policy = skein_http_header(x, "content-security-policy");
+        EXPECT_TEXT(policy ? policy : "none", policies[i][1]);
+        FINISH(x, 200, "page");
+    }
 }
 
 static void
@@ -284,9 +333,11 @@ files(void)
     precompressed_files(root);
     verified_copies(root);
     chosen_files(root);
+    sandboxed_files(root);
     ranges_and_conditions();
     same_size_and_time(root);
     remembered_tag(root);
+    late_change(root);
     FINISH(GET("/s/large", NULL), 200, large);
     FINISH(GET("/s/large", HEADERS("Range", "bytes=1000003-")), 206, large + 1000003);
     large[589824] = '\0'; /* so that the kernel sends the range's last byte */

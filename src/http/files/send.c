@@ -16,11 +16,14 @@
 #include "http/h1/h1.h"
 #include "http/server/media_type.h"
 #include "skein/http_client.h"
+#include "skein/group.h"
 
 /* Less than this is copied, which takes fewer system calls than sendfile. */
 #define DIRECT_BYTES_MIN ((uint64_t)32 << 10)
 /* The checksum of a shorter file is computed as quickly as it is looked up. */
 #define REMEMBERED_BYTES_MIN ((uint64_t)4 << 10)
+/* Reading more than this for an ETag would noticeably delay the file's first response. */
+#define SUMMED_BYTES_MAX ((uint64_t)64 << 20)
 
 struct file {
     const char *path;
@@ -136,6 +139,29 @@ send_range(struct skein_http_exchange *x, struct file *file, int handle, uint64_
     return rc < 0 ? rc : skein_http_end(x, "", 0, SKEIN_NEVER);
 }
 
+/* Sums all of the file if its time is a whole second. Such a time was probably set by a build or an
+ * archive, and may be the same for every version. Otherwise the first piece is enough. The pieces
+ * are read from the last to the first, which then stays in `piece` for send_range. */
+static int
+compute_checksum(struct skein_http_exchange *x, struct file *file, int handle,
+                 uint32_t *out_checksum)
+{
+    uint64_t end = file->stat.size_bytes;
+    if (file->stat.modified_ns % SECOND_NS != 0 || end > SUMMED_BYTES_MAX)
+        end = http_min(end, HTTP_PIECE_BYTES);
+    for (*out_checksum = 0; end > 0;) {
+        uint64_t begin = (end - 1) / HTTP_PIECE_BYTES * HTTP_PIECE_BYTES;
+        int rc = read_piece(x, file, handle, begin, end - begin);
+        if (rc < 0)
+            return rc;
+        *out_checksum = crc32c(*out_checksum, file->piece, end - begin);
+        end = begin;
+        if (end > 0 && skein_should_yield())
+            skein_yield();
+    }
+    return 0;
+}
+
 static int
 find_checksum(struct skein_http_exchange *x, struct file *file, int handle, uint32_t *out_checksum)
 {
@@ -149,14 +175,10 @@ find_checksum(struct skein_http_exchange *x, struct file *file, int handle, uint
     if (remembers && http_facts_find(&x->front->file_facts, &key, out_checksum))
         return 0;
     remembers = remembers && file_version_has_settled(version);
-    size_t bytes = http_min(file->stat.size_bytes, HTTP_PIECE_BYTES);
-    int rc = read_piece(x, file, handle, 0, bytes);
-    if (rc < 0)
-        return rc;
-    *out_checksum = crc32c(0, file->piece, bytes);
-    if (remembers)
+    int rc = compute_checksum(x, file, handle, out_checksum);
+    if (rc == 0 && remembers)
         http_facts_add(&x->front->file_facts, &key, *out_checksum, &x->front->budget);
-    return 0;
+    return rc;
 }
 
 static char *
@@ -168,9 +190,9 @@ put_hex(char *at, uint64_t number, char after)
     return at + 1;
 }
 
-/* Computes the ETag. It also covers the first piece of the content, because reproducible builds
- * give every version of a file the same time. It does not use the inode or its change time, which
- * would differ between servers. */
+/* Computes the ETag. It also covers the content, because reproducible builds give every version of
+ * a file the same time. It does not use the inode or its change time, which would differ between
+ * servers. */
 static int
 make_tag(struct skein_http_exchange *x, struct file *file, int handle)
 {
@@ -203,6 +225,18 @@ set_download_name(struct skein_http_exchange *x, const char *name)
     return skein_http_set_header(x, "Content-Disposition", value);
 }
 
+/* Whether the browser would run scripts in a file whose name, and so whose type, a client may have
+ * chosen. Any XML type can hold them, such as SVG. Other types get no sandbox, because browsers do
+ * not show a PDF in one. */
+static bool
+needs_sandbox(const struct skein_http_exchange *x,
+              const struct skein_http_send_file_options *options, const char *type)
+{
+    return options->root && !options->content_type &&
+           (strcasestr(type, "html") || strcasestr(type, "xml")) &&
+           !http_fields_find(&x->out.headers, "content-security-policy");
+}
+
 static int
 describe_content(struct skein_http_exchange *x, const struct skein_http_send_file_options *options,
                  const struct file *file)
@@ -210,6 +244,11 @@ describe_content(struct skein_http_exchange *x, const struct skein_http_send_fil
     const char *type = options->content_type;
     if (!type)
         type = http_media_type_of(http_router_media_types(x->routing.router), file->path);
+    if (needs_sandbox(x, options, type)) {
+        int rc = skein_http_set_header(x, "Content-Security-Policy", "sandbox");
+        if (rc < 0)
+            return rc;
+    }
     skein_http_set_header(x, "Content-Type", type);
     skein_http_set_header(x, "X-Content-Type-Options", "nosniff");
     if (file->encoding)

@@ -12,9 +12,9 @@ enum http_copies {
     HTTP_COPIES_TRUSTED   /* NAME.br and NAME.gz, whatever they contain */
 };
 
-/* http_file_send - answer with the file at @path. `root` and `precompressed` of @options are not
- * used. If the file cannot be opened, it returns that error, or -EISDIR, and leaves the response
- * untouched. */
+/* http_file_send - answer with the file at @path. A `root` in @options is already part of @path,
+ * and `precompressed` is not used. If the file cannot be opened, it returns that error, or -EISDIR,
+ * and leaves the response untouched. */
 int http_file_send(struct skein_http_exchange *x, const char *path,
                    const struct skein_http_send_file_options *options,
                    enum http_copies copies) SKEIN_MUST_CHECK;

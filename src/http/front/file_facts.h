@@ -15,7 +15,7 @@ struct http_file_facts {
 
 enum http_fact_kind {
     HTTP_FACT_EXACT_COPY, /* whether NAME.gz has the contents of NAME (http/files/copy.h) */
-    HTTP_FACT_CHECKSUM    /* of the start of a file, for its ETag */
+    HTTP_FACT_CHECKSUM    /* of a file's contents, for its ETag */
 };
 
 struct http_fact_key {
