@@ -63,6 +63,21 @@ admin_origin_of(struct skein_admin *admin, struct skein_http_exchange *x)
     return ADMIN_ORIGIN_FOREIGN;
 }
 
+/* Whether a reverse proxy has passed the request on. Its Host then says nothing about the client,
+ * because the proxy may have put the node's address there. */
+static bool
+is_proxied(struct skein_http_exchange *x)
+{
+    static const char *const marks[] = {"forwarded", "via", "x-forwarded-for", "x-forwarded-host",
+                                        "x-real-ip"};
+    for (size_t i = 0; i < BASE_COUNT_OF(marks); i++)
+        if (skein_http_header(x, marks[i]))
+            return true;
+    /* By default nginx adds none of those. It is recognized by asking for a close that HTTP/1.0
+     * implies anyway. */
+    return skein_http_version(x) == 10 && skein_http_header_has(x, "connection", "close");
+}
+
 enum skein_role
 admin_anonymous_ceiling(const struct admin_call *call, struct skein_http_exchange *x)
 {
@@ -74,9 +89,9 @@ admin_anonymous_ceiling(const struct admin_call *call, struct skein_http_exchang
     if (!admin->http_is_loopback && !admin->options.trust_network)
         return SKEIN_ROLE_NONE;
     snprintf(text, sizeof(text), "http://%s", skein_http_authority(x));
-    if (http_url_parse(text, &url) && parse_literal(url.host, &addr))
+    if (http_url_parse(text, &url) && parse_literal(url.host, &addr) && !is_proxied(x))
         return role;
-    /* By name, a trusted network may still read the status, and anybody may scrape. */
+    /* By name or by proxy, a trusted network may still read the status, and anybody may scrape. */
     if (admin->http_is_loopback && strcmp(call->operation->name, "scrape") != 0)
         return SKEIN_ROLE_NONE;
     return role < SKEIN_ROLE_MONITOR ? role : SKEIN_ROLE_MONITOR;
