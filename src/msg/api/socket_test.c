@@ -67,12 +67,14 @@ requests_end_without_a_server(void *arg)
     MUST(reply.status == -SKEIN_ETIMEDOUT && reply.tag == 7);
     MUST_BE(msg_test_stats(req).timeout_count, 2);
     EVENTUALLY(strstr(skein_msg_last_error(req), "inproc://late: no socket"));
+    MUST(!strstr(skein_msg_last_error(req), "connected since"));
 
     struct skein_msg_socket *rep = msg_test_open(SKEIN_MSG_REP, NULL);
     request.deadline_ns = SKEIN_NEVER;
     MUST_BE(skein_msg_send_batch(req, &request, 1, SKEIN_MSG_NOW), 1);
     msg_test_listen(rep, "inproc://late", NULL);
     request = msg_test_recv(rep);
+    MUST(strstr(skein_msg_last_error(req), "(it has connected since)"));
     disconnect(rep);
     MUST_BE(msg_test_recv(req).status, -ECONNRESET);
     MUST_BE(skein_msg_reply(rep, &request, &request, SKEIN_MSG_NOW), 0);

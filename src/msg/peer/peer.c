@@ -229,6 +229,21 @@ msg_peer_check_count(struct msg_peer *peer)
     return socket->peers.count < socket->options.peer_count_max ? 0 : refuse_surplus(peer);
 }
 
+/* The last error explains timeouts, so it must not suggest that @endpoint is still unreachable. */
+static void
+outdate_last_error(const struct msg_endpoint *endpoint)
+{
+    static const char remark[] = " (it has connected since)";
+    const char *error = endpoint->socket->last_error;
+    size_t url_bytes = strlen(endpoint->url);
+    char text[MSG_ERROR_BYTES];
+    if (endpoint->place.listens || strncmp(error, endpoint->url, url_bytes) != 0 ||
+        strncmp(error + url_bytes, ": ", 2) != 0 || strstr(error, remark))
+        return;
+    snprintf(text, sizeof(text), "%.*s%s", (int)(sizeof(text) - sizeof(remark)), error, remark);
+    msg_socket_note_error(endpoint->socket, text);
+}
+
 int
 msg_peer_ready(struct msg_peer *peer)
 {
@@ -251,6 +266,7 @@ msg_peer_ready(struct msg_peer *peer)
         peer->next_flags = SKEIN_MSG_RECONNECTED;
     }
     endpoint->was_connected = !endpoint->place.listens;
+    outdate_last_error(endpoint);
     msg_stats_add_peer(peer);
     msg_control_start_heartbeats(peer);
     msg_peer_report(peer, SKEIN_MSG_CONNECTED, 0, "connected");
