@@ -87,7 +87,7 @@ pub trait Service: Sized + 'static {
     }
 
     /// Does some of the work that is due at [`Context::now`], on every replica, like a command. It
-    /// is repeated 100 times a second while [`next_timer`](Self::next_timer) lies in the past, so
+    /// is called again for as long as [`next_timer`](Self::next_timer) lies in the past, so
     /// it must remove the deadlines that it has met. It may also come when nothing is due. Timers
     /// survive restarts and failover, but can be late, so `apply` should compare deadlines too.
     fn on_timer(state: &mut Self::State, context: &Context) {
