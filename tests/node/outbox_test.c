@@ -15,14 +15,17 @@
 
 #include "base/hash/hash_slot.h"
 #include "node/service.h"
+#include "replica/replica.h"
 #include "skein/outbox.h"
 #include "skein/sim.h"
 #include "skein/table.h"
 #include "skein/timer.h"
+#include "table/api.h"
 #include "tests/support/check.h"
 
 #define ALONE "--peers=1=10.0.0.1:7101 "
 #define THREE "--peers=1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101 --data=a "
+#define ON_DISK "--store=lmdb"
 #define EXPECT(condition) CHECK(&check, condition)
 #define KEYS "ABCDEFGH"
 
@@ -41,6 +44,7 @@ enum action {
     GRANT = 'g',    /* is refused until OPEN */
     OPEN = 'o',     /* only counts */
     EXPORT = 'p',   /* `number` bytes to a handler that no node has */
+    HOARD = 'H',    /* `number` messages to that handler, and as many for tomorrow */
     FORWARD = 'f',  /* send EXPORT */
     CLEAR = '*',    /* the table */
     INTRUDE = 'i',  /* write a reserved row */
@@ -111,6 +115,10 @@ apply(void *table, const struct skein_command *command, struct skein_reply *repl
     if (c.action == EXPORT)
         skein_outbox_send(
             &(struct skein_outbox_message){skein_bytes_static(filler, c.number), "no"});
+    for (uint32_t i = 0; c.action == HOARD && i < c.number; i++) {
+        post(&c, EXPIRE, 0, (struct skein_outbox_message){.handler = "no"});
+        post(&c, EXPIRE, 0, (struct skein_outbox_message){.due_ms = command->time_ms + 86400000});
+    }
     if (c.action == CLEAR)
         skein_table_clear(table);
     if (c.action == INTRUDE)
@@ -168,6 +176,12 @@ static bool
 rest(uint64_t ms)
 {
     return skein_sleep(in_ms(ms)) == 0;
+}
+
+static char
+any_key(void)
+{
+    return KEYS[skein_random() % strlen(KEYS)];
 }
 
 /* @flags are separated by spaces. **Returns** NULL if the node cannot be opened. */
@@ -370,6 +384,15 @@ misuse(void)
     EXPECT(run(node, UNDO, 'A', 'B', 0) == -SKEIN_EREFUSED);
     EXPECT(count(node, ROW_COUNT, 0, 0) == 0 && figures(node).total.bytes == 0);
 
+    /* In a shortage, a command that only sends a message adds data too. */
+    const struct {
+        uint32_t bytes;
+        struct command command;
+    } list = {8, {MISUSE, 0, 'B'}};
+    EXPECT(adapter_try(replica_machine(node->replicas.root), &(struct replica_command){0},
+                       bytes_borrow(&list, sizeof list), true, &(struct table_guard){0},
+                       NULL) == UNDO_SHORTAGE);
+
     /* The service neither sees the rows of messages, nor removes them. */
     EXPECT(run(node, MISUSE, 0, 'B', 0) == 0 && becomes(node, EXPIRE, 'B', 0, 1));
     EXPECT(run(node, LATER, 'A', 'B', 1000) == 0 && run(node, OPEN, (char)0xff, 0, 0) == 0);
@@ -493,7 +516,9 @@ send_among_transactions(void)
         EXPECT(run(node, SEND, 'A', 'B', 5) == 0 && run(node, SEND, 'B', 'B', 5) == 0);
     EXPECT(becomes(node, RECEIVE, 'B', 'A', sent_count + 50) &&
            becomes(node, RECEIVE, 'B', 'B', 50));
-    EXPECT(scope.live_count == 3);
+    uint64_t begun_ns = skein_now_ns();
+    EXPECT(run(node, SEND, 'C', 'B', 1000) == 0 && becomes(node, RECEIVE, 'B', 'C', 1000));
+    EXPECT(skein_now_ns() - begun_ns < 2 * SKEIN_SECOND && scope.live_count == 3);
     skein_scope_cancel(&scope);
     skein_scope_join(&scope);
     skein_node_close(node);
@@ -554,10 +579,21 @@ add_messages(void)
                  (struct outbox_settlement){OUTBOX_OP_DONE, {0}, bytes_borrow(&result, 8), 3});
     EXPECT(run(node, SEND, 'A', 'B', 1) == 0 && becomes(node, RECEIVE, 'B', 'A', 2));
     EXPECT(figures(node).total.waiting_count == 1 && count(node, EXPIRE, 'C', 'A') == 0);
+
+    /* It holds up the queue of C. A split frees the other partitions' parts of that queue, whose
+     * higher numbers must not pass for the messages that still wait. */
+    for (int round = 0; round < 2; round++)
+        for (const char *key = KEYS; *key; key++)
+            EXPECT(run(node, SEND, *key, 'C', 2) == 0);
+    partition(node, 4, 0);
+    uint64_t waiting_count = figures(node).total.waiting_count;
+    EXPECT(count(node, RECEIVE, 'C', 'A') == 0 && waiting_count > 1 && waiting_count < 1 + 7 * 4);
     skein_node_close(node);
     setup = (struct setup){3, 2};
     node = open_node(1, ALONE "--data=a");
     EXPECT(becomes(node, EXPIRE, 'C', 'A', 1));
+    for (const char *key = KEYS; *key; key++)
+        EXPECT(becomes(node, RECEIVE, 'C', *key, 4));
     skein_node_close(node);
 }
 
@@ -567,13 +603,123 @@ sending_begins_at_its_edition(void **state)
     simulate(add_messages, (struct setup){1, 0});
 }
 
-/* ---- random faults ---- */
+/* ---- cost ---- */
 
-static char
-any_key(void)
+static struct {
+    struct table_ops ops;
+    const struct table_ops *inner;
+    uint64_t count;
+} reads;
+
+static int
+count_get(struct table *table, const void *key, size_t key_bytes, struct bytes *out_value)
 {
-    return KEYS[skein_random() % strlen(KEYS)];
+    reads.count++;
+    return reads.inner->get(table, key, key_bytes, out_value);
 }
+
+static int
+count_next(struct table_cursor *cursor, struct bytes *out_key, struct bytes *out_value)
+{
+    reads.count++;
+    return reads.inner->cursor_next(cursor, out_key, out_value);
+}
+
+/* **Returns** the rows that are read for each message of a backlog, while as many are for later and
+ * for a handler. */
+static double
+reads_per_message(const char *flags, uint32_t message_count)
+{
+    struct skein_node *node = open_node(1, flags);
+    EXPECT(run(node, HOARD, 'A', 'B', message_count) == 0);
+    struct table *table =
+        ((struct skein_table *)((struct adapted *)replica_machine(node->replicas.root))->user)
+            ->inner;
+    reads.inner = table->ops;
+    reads.ops = *table->ops;
+    reads.ops.get = count_get;
+    reads.ops.cursor_next = count_next;
+    reads.count = 0;
+    table->ops = &reads.ops;
+    EXPECT(run(node, SEND, 'A', 'B', message_count) == 0);
+    EXPECT(becomes(node, RECEIVE, 'B', 'A', message_count));
+    table->ops = reads.inner;
+    EXPECT(figures(node).total.waiting_count == message_count);
+    skein_node_close(node);
+    return (double)reads.count / message_count;
+}
+
+static void
+compare_backlogs(void)
+{
+    double few = reads_per_message(ALONE "--data=a", 400);
+    double many = reads_per_message(ALONE "--data=b", 4000);
+    print_message("rows read for each message: %.1f of 400, and %.1f of 4,000\n", few, many);
+    EXPECT(many < 1.5 * few && few < 20);
+}
+
+static void
+a_longer_backlog_makes_no_message_dearer(void **state)
+{
+    simulate(compare_backlogs, (struct setup){1, 1});
+}
+
+struct sales {
+    struct skein_node *node;
+    char action;
+    uint64_t end_ns;
+    uint32_t count;
+};
+
+static void
+keep_selling(void *arg)
+{
+    struct sales *sales = arg;
+    while (skein_now_ns() < sales->end_ns)
+        sales->count += EXPECT(run(sales->node, sales->action, 'A', any_key(), 1) == 0);
+}
+
+/* **Returns** how many commands 32 clients get through one key in 300 ms. */
+static uint32_t
+count_sales(struct skein_node *node, char action)
+{
+    struct sales sales = {node, action, in_ms(300)};
+    struct skein_scope scope;
+    skein_scope_init(&scope);
+    for (int i = 0; i < 32; i++)
+        EXPECT(skein_spawn(&scope, "client", keep_selling, &sales, SKEIN_STACK_LARGE) == 0);
+    skein_scope_join(&scope);
+    return sales.count;
+}
+
+static int
+compare_sales(struct skein_sim *sim, uint32_t number, void *arg)
+{
+    struct skein_node *node = open_node(number, THREE);
+    if (number == 1) {
+        partition(node, 4, 0);
+        EXPECT(rest(2000));
+        uint32_t plain_count = count_sales(node, OPEN), sending_count = count_sales(node, SEND);
+        int64_t received_count = 0;
+        EXPECT(rest(100));
+        for (const char *key = KEYS; *key; key++)
+            received_count += count(node, RECEIVE, *key, 'A');
+        print_message("in 300 ms: %u plain commands, and %u that send\n", plain_count,
+                      sending_count);
+        EXPECT(sending_count > plain_count * 2 / 3 && received_count == sending_count);
+        world.is_done = true;
+    }
+    return skein_sleep(SKEIN_NEVER);
+}
+
+static void
+delivery_keeps_up_and_hardly_slows_the_sender(void **state)
+{
+    simulate_with(&(struct skein_sim_options){1, 3, 1, compare_sales, await_end, .faults_ns = 1},
+                  (struct setup){1, 1});
+}
+
+/* ---- random faults ---- */
 
 static void
 keep_sending(void *node)
@@ -616,7 +762,8 @@ operate(void *node)
 static int
 serve(struct skein_sim *sim, uint32_t number, void *arg)
 {
-    struct skein_node *node = open_node(number, THREE "--checkpoint-interval-ms=1000");
+    struct skein_node *node =
+        open_node(number, number == 3 ? THREE ON_DISK : THREE "--checkpoint-interval-ms=1000");
     struct skein_scope scope;
     if (!node)
         return -EIO;
@@ -665,6 +812,8 @@ main(void)
         cmocka_unit_test(transactions_send_once_and_starve_no_delivery),
         cmocka_unit_test(the_limit_refuses_only_clients),
         cmocka_unit_test(sending_begins_at_its_edition),
+        cmocka_unit_test(a_longer_backlog_makes_no_message_dearer),
+        cmocka_unit_test(delivery_keeps_up_and_hardly_slows_the_sender),
         cmocka_unit_test(each_message_arrives_once_and_in_order_under_faults),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,6 +17,7 @@
 
 #define JOB_COUNT_MAX 64u
 #define BATCH_COUNT_MIN 8u
+#define BATCH_COUNT_UNTIMED_MAX 256u
 #define BATCH_COUNT_MAX 2048u
 /* The receiver applies a batch without a pause, so a batch that adds more time is halved. */
 #define BATCH_WORK_NS (25 * MS_NS)
@@ -116,6 +117,19 @@ wait_for_lock(struct job *job, struct lane *lane)
                                                 .waits = true});
 }
 
+/* A key that is nearly always locked gets all its messages this way, so the lane must not slow down
+ * for it. The wait hides how long the batch itself has taken, so its size stays moderate. */
+static void
+end_wait(struct lane *lane, const struct batch *batch)
+{
+    lane->has_waiter = false;
+    if (batch->taken_count == 0)
+        return;
+    lane->pause_ns = lane->next_ns = 0;
+    if (batch->is_full && lane->count_max < BATCH_COUNT_UNTIMED_MAX)
+        lane->count_max *= 2;
+}
+
 static void
 learn_from_batch(struct lane *lane, const struct batch *batch)
 {
@@ -181,7 +195,7 @@ run_job(void *arg)
     else
         rc = batch_deliver(&job->batch);
     if (job->batch.waits)
-        lane_at(dispatch, job->lane)->has_waiter = false;
+        end_wait(lane_at(dispatch, job->lane), &job->batch);
     else
         end_job(job, rc, begun_ns);
     mem_free(job);
