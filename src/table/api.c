@@ -361,7 +361,7 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
         return refuse(table, -SKEIN_ETOOBIG, "a key has at most 64 KiB, and a value 512 MiB");
     const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
-    if (table_is_reserved(table, key, key_bytes))
+    if (table_is_reserved(table, row.data, key_bytes))
         return table->guard ? refuse(table, -SKEIN_EINVALID, "the key is reserved for the outbox")
                             : table_write_reserved(table, row, bytes_of_public(value));
     bool was_hidden = table_hides(table, key, key_bytes);
