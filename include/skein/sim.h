@@ -253,12 +253,15 @@ struct skein_sim_setup {
      * client that names no authorities trusts the cluster's instead of the system's.
      */
     const char *cluster;
-    uint64_t reserved[4];
+    /* The name of one machine that no random fault strikes, such as a mock of a payment provider.
+     * Other machines can still be cut off from it, and directed faults still work. */
+    const char *spared;
+    uint64_t reserved[3];
 };
 
-#define SKEIN_SIM_SETUP_INIT                      \
-    {                                             \
-        SKEIN_ZEROED, NULL, 0, NULL, SKEIN_ZEROED \
+#define SKEIN_SIM_SETUP_INIT                            \
+    {                                                   \
+        SKEIN_ZEROED, NULL, 0, NULL, NULL, SKEIN_ZEROED \
     }
 
 /*
@@ -321,6 +324,7 @@ int skein_sim_backup(struct skein_sim *sim);
  * skein_sim_restore - replace the cluster with one that is restored from that backup. All nodes are
  * killed and lose their disks before the call first suspends, so a request that begins later meets
  * the new cluster. A reply of the old one may still be on its way. Nothing else causes a restore.
+ * The new cluster is no test copy, so it runs the handlers of skein/handler.h.
  * **Returns** 0 once node 1 has the state and all nodes are starting; -SKEIN_ECANCELED.
  */
 int skein_sim_restore(struct skein_sim *sim);

@@ -480,6 +480,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     if ((setup && !user_setup_check(setup, &sim.options, out_result->why)) ||
         is_refused(&sim.options, setup != NULL, out_result->why))
         return -SKEIN_EINVALID;
+    sim.spared = user_setup_spared(setup, sim.options.node_count);
     user_cluster_init(&sim.cluster, setup && setup->cluster ? options->node_count : 0);
     user_marks_start(&sim);
     struct sim_judge judge = {&sim, &sim.world.now_ns, on_violation, are_faults_on};

@@ -78,6 +78,7 @@ struct skein_sim {
     char hosts[(SKEIN_SIM_NODES_MAX + 1) * (SIM_NAME_BYTES + 16)];
     struct sim_event fault_event, calm_event;
     struct user_node *target; /* the target of the next fault, or NULL for any node */
+    uint32_t spared;          /* the number of setup.spared, or 0 */
     bool calm, done, failed;
     bool yields, reorders;       /* these bits are taken out of options.faults */
     struct skein_log_sink *sink; /* the calling thread's log sink; may be NULL */
@@ -121,6 +122,8 @@ bool user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_opti
  * **Returns** its command line, or NULL if it has none. */
 const char *user_setup_name(const struct skein_sim_setup *setup, uint32_t node_count,
                             uint32_t number, char out_name[SIM_NAME_BYTES]);
+/* user_setup_spared - the number of the machine that @setup spares, or 0. @setup may be NULL. */
+uint32_t user_setup_spared(const struct skein_sim_setup *setup, uint32_t node_count);
 /* user_command_problem - **Returns** what is wrong with a command line, or NULL. */
 const char *user_command_problem(const char *line);
 /* user_setup_add - give @host its process, and a node its command and files. */

@@ -16,7 +16,10 @@
 static struct user_node *
 draw_node(struct skein_sim *sim)
 {
-    return &sim->nodes[sim_draw(&sim->world, 0, sim->options.node_count - 1)];
+    uint64_t number = sim_draw(&sim->world, 1, sim->options.node_count - (sim->spared != 0));
+    if (sim->spared != 0 && number >= sim->spared)
+        number++;
+    return &sim->nodes[number - 1];
 }
 
 /* Each random fault is told once, as soon as its details have been drawn. */
@@ -26,6 +29,7 @@ draw_node(struct skein_sim *sim)
                           user_fault_name((uint32_t)__builtin_ctz(fault)), ##__VA_ARGS__) \
          : (void)0)
 
+/* Both sides still reach the workload and the spared machine. */
 static void
 split(struct skein_sim *sim)
 {
@@ -33,12 +37,13 @@ split(struct skein_sim *sim)
     uint64_t side = sim_draw(&sim->world, 0, (1u << count) - 1);
     char names[SKEIN_SIM_NODES_MAX * SIM_NAME_BYTES + 1] = " no node", *end = names;
     for (uint32_t i = 0; i < count; i++)
-        if (side >> i & 1)
+        if ((side >> i & 1) && i + 1 != sim->spared)
             end = stpcpy(stpcpy(end, " "), sim->processes[i].name);
     TELL(sim, 0, SKEIN_SIM_PARTITION, ": one side has%s", names);
     for (uint32_t a = 1; a <= count; a++)
         for (uint32_t b = 1; b <= count; b++)
-            if ((side >> (a - 1) & 1) != (side >> (b - 1) & 1))
+            if ((side >> (a - 1) & 1) != (side >> (b - 1) & 1) && a != sim->spared &&
+                b != sim->spared)
                 sim_net_block(sim->world.net, a, b, true);
 }
 
@@ -110,7 +115,10 @@ user_faults_keep_orders(struct user_node *node)
 static void
 calm_machine(struct user_node *node)
 {
+    static const struct skein_sim_rates none;
     const struct skein_sim_rates *always = &node->sim->options.always;
+    if (node->number == node->sim->spared)
+        always = &none;
     if (sim_disk_faults(node->host->disk)->slow_factor > 1)
         user_faults_note_delay(node);
     *sim_disk_faults(node->host->disk) =
@@ -317,6 +325,8 @@ user_faults_on_file_op(struct sim_process *process, const struct backend_op *op)
 void
 user_faults_strike(struct user_node *node)
 {
+    if (node->number == node->sim->spared)
+        return;
     node->sim->target = node;
     sim_mark_strike_at(&node->sim->world, &node->sim->fault_event);
 }

@@ -38,6 +38,18 @@ user_setup_name(const struct skein_sim_setup *setup, uint32_t node_count, uint32
     return *entry ? entry : NULL;
 }
 
+uint32_t
+user_setup_spared(const struct skein_sim_setup *setup, uint32_t node_count)
+{
+    char name[SIM_NAME_BYTES];
+    for (uint32_t number = 1; setup && setup->spared && number <= node_count; number++) {
+        (void)user_setup_name(setup, node_count, number, name);
+        if (strcasecmp(name, setup->spared) == 0)
+            return number;
+    }
+    return 0;
+}
+
 const char *
 user_command_problem(const char *line)
 {
@@ -120,6 +132,10 @@ user_setup_check(const struct skein_sim_setup *setup, struct skein_sim_options *
     for (uint32_t i = 0; !problem && i < SKEIN_SIM_NODES_MAX; i++)
         if (setup->machines[i] && count++ != i)
             problem = "the setup's machines have a gap; fill them from machines[0] on";
+    if (!problem && setup->spared && user_setup_spared(setup, count) == 0)
+        problem = "spared names no machine; give the name before the colon of one, or nodeN";
+    else if (!problem && setup->spared && count == 1)
+        problem = "spared names the only machine; set options.faults to 0 instead";
     if (problem) {
         snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%s", problem);
         return false;
@@ -182,7 +198,8 @@ user_setup_add(struct skein_sim *sim, struct sim_host *host)
     if (!process->is_node)
         return;
     struct user_node *node = &sim->nodes[host->number - 1];
-    process->on_file_op = user_faults_on_file_op;
+    if (host->number != sim->spared)
+        process->on_file_op = user_faults_on_file_op;
     process->yields = sim->yields;
     process->crash = crash;
     node->process = process;

@@ -723,6 +723,47 @@ faults_add_to_the_base_rates(void **state)
     assert_string_equal(result.why, "");
 }
 
+static unsigned start_counts[3];
+
+/* The spared machine also notices a pause, a wrong clock, and a failing disk. */
+static int
+watchful_node(struct skein_sim *sim, uint32_t node, void *arg)
+{
+    const uint64_t offset_ns = skein_wall_ns() - skein_now_ns();
+    start_counts[node]++;
+    for (uint64_t due_ns; skein_sleep(due_ns = skein_deadline_in(50 * MS_NS)) == 0;) {
+        bool is_late = skein_now_ns() > due_ns + 9 * MS_NS;
+        bool is_off = skein_wall_ns() - skein_now_ns() - offset_ns + 99 * MS_NS > 199 * MS_NS;
+        if (node == 1 && (is_late || is_off || skein_file_store("file", "x", 1, 0600) < 0))
+            skein_sim_fail(sim, "the spared machine has met a fault");
+    }
+    return 0;
+}
+
+static void
+one_machine_can_be_spared(void **state)
+{
+    struct skein_sim_options options = options_of(until_calm);
+    struct skein_sim_setup setup = {{"provider:"}, .spared = "provider"};
+    struct skein_sim_result result;
+    options.node_main = watchful_node;
+    options.fault_gap_ns_max = 300 * MS_NS;
+    options.always.sync_error = 100;
+    assert_int_equal(skein_sim_run_with(&options, &setup, &result), -SKEIN_EINVALID);
+    assert_non_null(strstr(result.why, "the only machine"));
+    setup.machines[1] = "shop:";
+    setup.spared = "bank";
+    assert_int_equal(skein_sim_run_with(&options, &setup, &result), -SKEIN_EINVALID);
+    assert_non_null(strstr(result.why, "names no machine"));
+    setup.spared = "provider";
+    assert_int_equal(skein_sim_run_with(&options, &setup, &result), 0);
+    assert_string_equal(result.why, "");
+    assert_true(start_counts[1] == 1 && start_counts[2] > 1);
+    setup.spared = "shop";
+    assert_int_equal(skein_sim_run_with(&options, &setup, &result), 0);
+    assert_string_equal(result.why, "the spared machine has met a fault");
+}
+
 int
 main(void)
 {
@@ -741,6 +782,7 @@ main(void)
         cmocka_unit_test(routers_stop_multicast_and_serve_connected_sockets),
         cmocka_unit_test(sockets_share_a_port_as_on_linux),
         cmocka_unit_test(faults_add_to_the_base_rates),
+        cmocka_unit_test(one_machine_can_be_spared),
     };
     return cmocka_run_group_tests_name("sim/user", tests, NULL, NULL);
 }
