@@ -152,6 +152,7 @@ static const struct flags_command cluster_command = {
         "verify                       compare the replicas' data; exit with 0 if all agree\n"
         "reserve-stop NODE            the same as can-stop NODE --reserve\n"
         "release-stop NODE            end a reservation without stopping the node\n"
+        "start-handlers               let a test copy of a service run its outside handlers\n"
         "record-backup NAME SECONDS   note that a backup has been stored, and report a\n"
         "                             problem unless the next follows in time; 0 ends that\n"
         "record-shipping SECONDS [UNTIL_MS [GAP_FROM_MS]] [place=PLACE]\n"
@@ -194,6 +195,18 @@ static const struct flags_command cluster_command = {
     .argument_max = 1 + REPLICA_NODES_MAX,
 };
 
+static int
+start_handlers(struct cluster *cluster)
+{
+    struct manage_result result;
+    if (!manage_send(&(struct admin_request){cluster->operation, cluster->args}, &result,
+                     cluster->deadline_ns))
+        return result.status < 0 ? manage_complain(&result) : cluster_refused(cluster, &result);
+    manage_result_deinit(&result);
+    puts(cluster->options.json ? "{}" : "the handlers are started");
+    return 0;
+}
+
 /*
  * Any verb of the table of operations is an action. These rows are for actions that have another
  * name, need no node, or word their usage differently.
@@ -213,6 +226,7 @@ static const struct action {
     {"set-aside", NULL, cluster_set_aside, "at most a mark", 0, 1},
     {"verify", NULL, cluster_verify, "no argument"},
     {"remove-strays", NULL, cluster_remove_strays, "no argument"},
+    {"start-handlers", NULL, start_handlers, "no argument"},
     {"members", "members", NULL, "no node"},
     {"partitions", "partitions", NULL, "no argument"},
     {"rebalance", "rebalance", NULL, "only flags"},
@@ -406,7 +420,8 @@ find_action(struct cluster *cluster, const char *name, int count)
     if (action.verb && is_lower_case)
         cluster->operation = admin_command_find(action.verb, word_count);
     /* These have no SKEIN subcommand. */
-    if (action.run == cluster_verify || action.run == cluster_remove_strays)
+    if (action.run == cluster_verify || action.run == cluster_remove_strays ||
+        action.run == start_handlers)
         cluster->operation = admin_operation_find(name);
     if (!action.run && !cluster->operation) {
         fprintf(stderr,

@@ -4,10 +4,12 @@
 #include <skein/error.h>
 
 #include "base/audit_act.h"
+#include "base/audit_outbox.h"
 #include "base/audit_raft.h"
 #include "base/hash/crc32c.h"
 
 __thread uint64_t (*audit_act_hook)(const struct audit_act *act);
+__thread bool (*audit_outbox_hook)(const struct audit_outbox *event);
 __thread bool (*audit_delay_hook)(uint64_t within_ns);
 __thread bool (*audit_hook)(const struct audit_event *event);
 __thread void (*audit_raft_hook)(const struct audit_core *core,

@@ -130,6 +130,17 @@ enum mutation {
     /* undo assumes that a base long before the target time is early enough */
     MUTATION_UNDO_TRUSTS_OLD_BASE,
 
+    /* Messages that commands send (docs/design/outbox.md). */
+    MUTATION_OUTBOX_UNLOCKED,       /* without transactions, a backup takes no locks */
+    MUTATION_OUTBOX_MARK_FORGOTTEN, /* a receiver applies a message that comes again */
+    MUTATION_OUTBOX_MARK_TOO_WIDE,  /* after a split, each half claims the other's messages too */
+    MUTATION_OUTBOX_OVERTAKES,      /* after a split, new messages pass those that wait */
+    MUTATION_OUTBOX_RESULT_TWICE,   /* a message stays after its first result */
+    MUTATION_OUTBOX_EARLY,          /* a message for later leaves before its time */
+    MUTATION_OUTBOX_ID_REUSED,      /* a restored cluster gives out the original's ids again */
+    MUTATION_OUTBOX_SPLIT_LOSES,    /* the child of a split gets no messages for later */
+    MUTATION_OUTBOX_CAUSE_IGNORED,  /* a restore to a moment cuts each log by its own time */
+
     /* Liveness and slow lines (docs/design/nodes.md). */
     MUTATION_HEARTBEAT_QUEUED,      /* a heartbeat waits behind long messages */
     MUTATION_BULK_UNPACED,          /* bulk data fills a slow line's queue */

@@ -9,6 +9,7 @@
 #include "replica/control.h"
 #include "replica/fence.h"
 #include "replica/edition.h"
+#include "replica/session/outbox_records.h"
 #include "replica/pruning.h"
 #include "replica/replica.h"
 #include "replica/snapshot/backup.h"
@@ -151,7 +152,7 @@ struct backup {
     struct backup_sink *sink;
     const char *name;
     uint64_t time_ms;
-    uint16_t edition;
+    uint16_t edition, outbox_edition;
     uint32_t count;
     uint64_t bytes[SKEIN_PARTITION_COUNT_MAX];
     uint8_t piece[TRANSFER_PIECE_BYTES];
@@ -241,6 +242,24 @@ open_registry(struct backup *backup, struct root_access *root, struct table **ou
     return 0;
 }
 
+/* Replaces @registry with a copy, which records that the partitions are of different instants. */
+static int
+record_doubt(struct table **registry)
+{
+    struct wire_writer records = {0};
+    struct table *copy;
+    int rc = table_memtable_open(&copy);
+    if (rc < 0)
+        return rc;
+    registry_export_all(*registry, &records);
+    outbox_amend_doubt(&records, (struct outbox_doubt){OUTBOX_DOUBT_STALE_BACKUP});
+    (*registry)->ops->close(*registry);
+    *registry = copy;
+    rc = registry_import(copy, bytes_borrow(records.data, records.count));
+    wire_writer_deinit(&records);
+    return rc;
+}
+
 static int
 write_file(struct backup *backup, struct root_access *root)
 {
@@ -254,6 +273,9 @@ write_file(struct backup *backup, struct root_access *root)
                                         : "try again when it has a leader");
         return rc;
     }
+    if (backup->fetch.is_stale && backup->outbox_edition > 0 &&
+        backup->edition >= backup->outbox_edition)
+        rc = record_doubt(&registry);
     const struct backup_state state = {.ops = &ops,
                                        .machines = (void *[]){backup},
                                        .group_count = 1,
@@ -261,19 +283,21 @@ write_file(struct backup *backup, struct root_access *root)
                                        .time_ms = backup->time_ms,
                                        .registry = registry,
                                        .log_edition = partition_root_edition(root->partitions).log};
-    rc = backup_send(backup->sink, &state, cluster_id);
+    if (rc == 0)
+        rc = backup_send(backup->sink, &state, cluster_id);
     state.registry->ops->close(state.registry);
     return rc;
 }
 
 int
-node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns,
+node_backup_send(struct root_access *root, const struct adapter *machine, uint64_t timeout_ns,
                  struct backup_sink *sink, char out_why[512])
 {
     struct backup *backup = mem_zalloc(sizeof *backup);
     sink->expected_bytes = 0;
     backup->sink = sink;
-    backup->name = name;
+    backup->name = machine->user.name;
+    backup->outbox_edition = machine->ops.outbox_edition;
     backup->fetch = (struct transfer_fetch){.shard = root->partitions,
                                             .service = NODE_SERVE_BACKUP,
                                             .timeout_ns = timeout_ns,

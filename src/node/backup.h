@@ -17,11 +17,13 @@
 /* The first byte of a PARTITION_SERVE request. The others are a feed's (feed/service.h). */
 #define NODE_SERVE_BACKUP 0
 
+struct adapter;
+
 extern const struct transfer_source_ops node_source_ops;
 
 /* node_backup_send - give a backup to @sink. It runs on shard 0 of any node but
- * a witness, and suspends. @name: the service's. @timeout_ns: of one call to another node. */
-int node_backup_send(struct root_access *root, const char *name, uint64_t timeout_ns,
+ * a witness, and suspends. @timeout_ns: of one call to another node. */
+int node_backup_send(struct root_access *root, const struct adapter *machine, uint64_t timeout_ns,
                      struct backup_sink *sink, char out_why[512]) SKEIN_MUST_CHECK;
 
 #endif

@@ -147,14 +147,15 @@ is_password(void *arg, const char *password)
 
 void
 node_credentials_attach(struct node_credentials *credentials, const struct adapter *machine,
-                        struct skein_admin *admin)
+                        bool has_handlers, struct skein_admin *admin)
 {
     admin_use_service(admin,
                       (struct admin_service){.is_password = is_password,
                                              .arg = credentials,
                                              .password_failure = credentials->password_failure,
                                              .client_tls = &credentials->tls,
-                                             .machine = machine});
+                                             .machine = machine,
+                                             .has_handlers = has_handlers});
 }
 
 void

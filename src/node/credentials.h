@@ -40,7 +40,7 @@ int node_credentials_use_tls(struct node_credentials *credentials,
 /* node_credentials_attach - have @admin check the passwords and report what needs attention. Close
  * it before node_credentials_deinit. */
 void node_credentials_attach(struct node_credentials *credentials, const struct adapter *machine,
-                             struct skein_admin *admin);
+                             bool has_handlers, struct skein_admin *admin);
 /* node_credentials_deinit - Suspends. */
 void node_credentials_deinit(struct node_credentials *credentials);
 

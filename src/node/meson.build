@@ -9,7 +9,7 @@ endif
 node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discovery.c', 'help.c', 'keys.c',
   'machine.c', 'names.c', 'node.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'monitoring/scrape.c',
   'local.c', 'monitoring/log_output.c', 'owner.c', 'service.c', 'settings.c', 'monitoring/telemetry.c',
-  'credentials.c', 'departure.c', 'feed.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
+  'copy.c', 'credentials.c', 'departure.c', 'feed.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   token_sources, 'typed/adoption.c', 'typed/call.c',
   'typed/feed.c', 'typed/keys.c', 'typed/machine.c', 'typed/schema.c', 'typed/step.c',
@@ -18,7 +18,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'ports/stream.c',
   'outbox/batch.c', 'outbox/courier.c', 'outbox/dispatch.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
-  'binding/negotiate.c', 'binding/transaction.c', 'sim/cluster.c', 'sim/fleet.c', 'sim/splits.c',
+  'binding/negotiate.c', 'binding/transaction.c', 'sim/census.c', 'sim/cluster.c', 'sim/fleet.c', 'sim/splits.c',
   'memory.c', 'sim/upgrade.c', 'understood.c', 'versions.c', 'watches.c',
   c_args: have_cluster ? ['-DSKEIN_HAVE_CLUSTER'] : [], include_directories: inc)
 node = declare_dependency(link_with: node_lib,

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "cluster/partition/api/api_outbox.h"
 #include "cluster/partition/node.h"
 #include "disk/explain.h"
 #include "replica/history/folder.h"
@@ -235,9 +236,9 @@ node_replay(struct node_machine *machine, const char *history, const struct mome
             char out_why[512])
 {
     bool has_choice = machine->adapter->extras.persist && !machine->adapter->ops.persist;
-    const struct replay_machine service = {&machine->adapter->ops, machine->adapter,
-                                           .save_partitions = save_partitions,
-                                           .use_disk = has_choice ? use_disk : NULL};
+    const struct replay_machine service = {
+        &machine->adapter->ops, machine->adapter, .save_partitions = save_partitions,
+        .use_disk = has_choice ? use_disk : NULL, .cause_of = partition_outbox_cause};
     *out_report = (struct replay_report){0};
     char part[4096], dir[4096];
     unsigned tag = (unsigned)skein_random();

@@ -12,6 +12,7 @@
 #include "net/addr.h"
 #include "node/binding/machine.h"
 #include "node/feed.h"
+#include "node/sim/census.h"
 #include "node/sim/cluster.h"
 #include "node/token/source.h"
 #include "replica/api/activity.h"
@@ -150,6 +151,7 @@ open_replicas(struct skein_node *user, char out_why[512])
     partition_api_observe(user->machine.partitions, node_record_request, user);
     node_draw_splits(user);
     node_sim_take_orders(user);
+    node_sim_count_messages(user);
     const struct shortage_options shortage = {.account = user->replicas.account,
                                               .is_witness = settings->replica.witness,
                                               .frees = user->options.frees,
@@ -302,7 +304,7 @@ save_partitions(void *arg, struct backup_sink *sink, char out_why[512])
                  editions.highest);
         return -SKEIN_EREFUSED;
     }
-    return node_backup_send(&user->replicas.access, user->options.machine->name,
+    return node_backup_send(&user->replicas.access, user->machine.adapter,
                             node_command_timeout_ns(user->node.settings), sink, out_why);
 }
 
@@ -338,7 +340,8 @@ manage(struct node *node, struct skein_admin_options *options, char out_why[512]
     rc = node_replicas_manage(&user->replicas, options, save_partitions, user, &node->admin,
                               out_why);
     if (rc == 0 && node->admin)
-        node_credentials_attach(&user->credentials, user->machine.adapter, node->admin);
+        node_credentials_attach(&user->credentials, user->machine.adapter,
+                                user->options.handlers != NULL, node->admin);
     if (rc < 0)
         return rc;
     node_cluster_on_started(&user->cluster);

@@ -7,6 +7,7 @@
 #include "core/owner.h"
 #include "node/backup.h"
 #include "node/cluster/cluster.h"
+#include "node/copy.h"
 #include "node/credentials.h"
 #include "node/departure.h"
 #include "node/monitoring/latency.h"
@@ -39,6 +40,7 @@ struct skein_node {
     struct node_replicas replicas;
     struct node_shard *shards;
     struct node_credentials credentials;
+    struct node_copy copy;
     struct node_departure departure;
     struct node_versions versions;
     struct node_watches watches;

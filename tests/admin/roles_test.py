@@ -70,6 +70,7 @@ OPERATIONS = {
     "verify": ("admin", {}),
     "list-strays": ("admin", {}),
     "remove-strays": ("admin", {}),
+    "start-handlers": ("admin", {}),
     "load-entries": ("admin", {"step": "check"}),
     "record-backup": ("admin", {"name": "none", "max_age_seconds": 0}),
     "record-backup-files": ("admin", {"place": "far:bucket", "revision": "1-00"}),

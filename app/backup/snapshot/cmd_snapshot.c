@@ -576,12 +576,16 @@ snapshot_restore(const struct snapshot_options *options, struct bytes amendments
     else /* only its own program can build a service's table */
         target.table_ops = NULL;
     int rc = backup_check_unpartitioned(options->path, why);
+    if (rc == 0 && !options->without_keys && !snapshot_has_room(&target, &progress))
+        return 1;
+    struct snapshot_standing standing = {0};
+    if (rc == 0 && origin.kind == SNAPSHOT_SERVICE)
+        rc = snapshot_amend_for_messages(&target, &standing, why);
     if (rc == 0 && options->without_keys)
         rc = snapshot_restore_without_entries(&target, &info, why);
-    else if (rc == 0 && !snapshot_has_room(&target, &progress))
-        return 1;
     else if (rc == 0)
         rc = (target.table_ops ? restore_table : backup_restore)(&target, &info, &group_count, why);
+    wire_writer_deinit(&standing.amendments);
     progress_bar_clear(&progress);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
@@ -595,6 +599,10 @@ snapshot_restore(const struct snapshot_options *options, struct bytes amendments
     if (options->without_keys && !options->json)
         printf("the table is empty; once the cluster is partitioned, fill it with: skein backup "
                "load FILE\n");
+    if (standing.holds_handlers && !options->is_quiet)
+        fprintf(options->json ? stderr : stdout,
+                "this is a test copy, which gives no message to an outside handler until you run: "
+                "skein cluster start-handlers\n");
     return 0;
 }
 

@@ -9,7 +9,9 @@
 #include "base/mem.h"
 #include "kv/machine/machine.h"
 #include "replica/driver/offline.h"
+#include "replica/session/outbox_records.h"
 #include "skein/file.h"
+#include "skein/shard.h"
 
 /* Enough for the store's head and the first entries of its table. */
 #define LOOK_BYTES ((size_t)64 << 10)
@@ -62,6 +64,35 @@ snapshot_origin(const char *path)
     char why[512];
     (void)!backup_read_state(path, look, &origin, why);
     return origin;
+}
+
+static void
+amend_records(void *arg, const struct checkpoint_info *info, struct table *registry)
+{
+    struct snapshot_standing *standing = arg;
+    struct outbox_doubt doubt = outbox_get_doubt(registry);
+    uint8_t original[CLUSTER_ID_BYTES];
+    cluster_id_of_backup(original, info->cluster);
+    standing->holds_handlers =
+        !standing->replaces ||
+        outbox_amend_copy(&standing->amendments, registry, original, standing->replaces);
+    /* A stale backup's doubt begins now, however old the backup is. */
+    if (doubt.cause != OUTBOX_DOUBT_NONE && doubt.since_ms == 0) {
+        doubt.since_ms = skein_wall_ns() / 1000000;
+        outbox_amend_doubt(&standing->amendments, doubt);
+    }
+}
+
+int
+snapshot_amend_for_messages(struct backup_restore *target, struct snapshot_standing *out_standing,
+                            char out_why[512])
+{
+    *out_standing = (struct snapshot_standing){target->replaces};
+    struct wire_writer *all = &out_standing->amendments;
+    wire_put_raw(all, target->amendments.data, target->amendments.count);
+    int rc = backup_read_registry(target->path, amend_records, out_standing, out_why);
+    target->amendments = bytes_borrow(all->data, all->count);
+    return rc;
 }
 
 void

@@ -29,6 +29,21 @@ struct snapshot_origin snapshot_origin(const char *path);
  * file cannot be read, or does not say, as an RDB file of Redis. Suspends. */
 bool snapshot_cluster_id(const char *path, uint8_t out_id[CLUSTER_ID_BYTES]);
 
+/* What a restore means for the messages of a service. */
+struct snapshot_standing {
+    const uint8_t *replaces;
+    struct wire_writer amendments; /* **Ownership**: wire_writer_deinit */
+    bool holds_handlers;
+};
+
+/* snapshot_amend_for_messages - add the records of replica/session/outbox_records.h to the
+ * amendments of
+ * @target, which then borrows them from @out_standing. Suspends. **Returns** as
+ * backup_read_registry. */
+int snapshot_amend_for_messages(struct backup_restore *target,
+                                struct snapshot_standing *out_standing,
+                                char out_why[512]) SKEIN_MUST_CHECK;
+
 /* snapshot_print_info - describe the verified backup @path. Suspends. */
 void snapshot_print_info(const char *path, bool json, const struct checkpoint_info *info,
                          uint32_t group_count);

@@ -14,6 +14,7 @@
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
+#include "replica/session/outbox_records.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 #include "table/table_stream.h"
@@ -42,7 +43,7 @@ struct reading {
     char *why;
     struct checkpoint_info info;
     char name[NODE_NAME_BYTES_MAX + 1];
-    bool is_midway;
+    bool is_midway, is_stale;
     uint64_t done_bytes, file_bytes, entry_count;
 
     struct repeat_search *search; /* NULL except in that pass */
@@ -64,6 +65,8 @@ send_step(struct reading *reading, const char *step)
     struct manage_result *result = &reading->result;
     uint64_t deadline_ns = skein_deadline_in(reading->load->timeout_ns);
     bool is_done;
+    if (reading->is_stale)
+        json_object_set_new(request.args, "stale", json_true());
     do {
         is_done = manage_send(&request, result, deadline_ns);
         manage_result_deinit(result);
@@ -113,7 +116,7 @@ take_entry(void *arg, struct bytes key, struct bytes value)
     struct reading *reading = arg;
     int rc = 0;
     reading->entry_count++;
-    if (reading->search)
+    if (reading->search && !outbox_is_row(key))
         search_key(reading->search, key);
     if (!reading->load)
         return 0;
@@ -155,9 +158,12 @@ read_entries(void *arg, const struct checkpoint_info *info, struct checkpoint_re
 }
 
 static void
-look_at_registry(void *reading, const struct checkpoint_info *info, struct table *registry)
+look_at_registry(void *arg, const struct checkpoint_info *info, struct table *registry)
 {
-    ((struct reading *)reading)->is_midway = backup_is_midway(registry);
+    struct reading *reading = arg;
+    const struct outbox_doubt doubt = outbox_get_doubt(registry);
+    reading->is_midway = backup_is_midway(registry);
+    reading->is_stale = doubt.cause == OUTBOX_DOUBT_STALE_BACKUP && doubt.since_ms == 0;
 }
 
 static int
@@ -269,7 +275,9 @@ found_cluster(void *arg, const struct checkpoint_info *info, struct table *regis
     uint64_t now_ms = skein_wall_ns() / 1000000;
     if (founding->target->resets_clock && state.time_ms > now_ms)
         state.time_ms = now_ms;
-    founding->rc = backup_create(founding->target, &state, founding->reading.why);
+    founding->rc = registry_amend(registry, founding->target->amendments);
+    if (founding->rc == 0)
+        founding->rc = backup_create(founding->target, &state, founding->reading.why);
 }
 
 int

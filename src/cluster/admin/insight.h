@@ -94,6 +94,7 @@ struct admin_service {
     const char *password_failure;       /* why their file is not in use, or "" */
     const struct tls_watch *client_tls; /* zeroed without TLS */
     const struct adapter *machine;      /* for its problems */
+    bool has_handlers;                  /* of skein/handler.h */
 };
 void admin_use_service(struct skein_admin *admin, struct admin_service service);
 

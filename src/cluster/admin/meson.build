@@ -5,7 +5,7 @@ admin_role_sources = files('access.c', 'access_log.c', 'role.c', 'root.c', 'root
   'root_follow.c', 'root_news.c', 'schema.c', 'settings.c')
 admin_sources = admin_role_sources + files(
   'admin.c', 'arguments.c', 'audit.c', 'call.c', 'crashes.c', 'credentials.c', 'events.c',
-  'relays.c',
+  'relays.c', 'restored.c',
   'footprint.c',
   'forward.c', 'json.c', 'openapi.c', 'operations.c', 'peers.c', 'places.c', 'report.c', 'rights.c',
   'status.c', 'watch.c', 'work.c', 'handlers/op_access.c', 'handlers/op_history.c',

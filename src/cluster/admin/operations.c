@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cluster/admin/places.h"
+#include "cluster/admin/restored.h"
 #include "cluster/partition/api/api_entries.h"
 #include "cluster/partition/operator.h"
 #include "replica/reconfig/invite.h"
@@ -248,7 +249,11 @@ const struct admin_operation admin_operations[] = {
      {{"step", ADMIN_CHOICE, true, "Timers wait from begin to end.",
        .choices = "check-empty check begin entries end"},
       {"service", ADMIN_TEXT, false, "Refuse the step unless the service has this name.", 1, 32},
-      {"edition", ADMIN_INTEGER, false, "The backup's edition; 1 by default.", 1, UINT16_MAX}}},
+      {"edition", ADMIN_INTEGER, false, "The backup's edition; 1 by default.", 1, UINT16_MAX},
+      {"stale", ADMIN_BOOLEAN, false, "The backup is stale, which puts its messages in doubt."}}},
+    {"start-handlers", "POST", V1 "/handlers/start", ADMIN, 204, NULL, admin_start_handlers,
+     "Let a test copy of a service run its handlers, which act on the outside world.",
+     ADMIN_SELF_AUDITED},
     {"download-backup", "GET", V1 "/backups/{name}", ADMIN, 200, NULL, admin_download_backup,
      "Download a backup, for skein snapshot restore.",
      LOCAL | ADMIN_GIVES_BYTES | ADMIN_AUDITED_READ,

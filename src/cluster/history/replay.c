@@ -14,6 +14,8 @@
  *    may be the child of a split that has its fence, so the root continues to that split's end.
  * 3. Each partition of the root's map has one track, and both agree on the completed splits.
  * 4. No track goes back before its base, or skips an entry.
+ * 5. A message that has been delivered has been sent, and one that its sender has removed has been
+ *    delivered. That includes the messages in a base, which lists its causes (replica/cause.h).
  *
  * An archive that cannot satisfy them is refused. The assertions check only the replay itself.
  */
@@ -295,12 +297,30 @@ awaits_child(struct replaying *replaying, const struct track *track)
     return false;
 }
 
+struct cause_check {
+    struct replaying *replaying;
+    const struct track *behind;
+};
+
+static void
+require_cause(void *arg, struct cause cause)
+{
+    struct cause_check *check = arg;
+    if (track_require_cause(check->replaying, cause))
+        return;
+    const struct track *track = track_find(check->replaying, cause.partition);
+    check->behind = track ? track : check->replaying->tracks[0];
+}
+
 /* Extends the tracks that must continue. **Returns** a track that is not yet consistent with the
  * others, or NULL. */
 static const struct track *
 extend_lagging(struct replaying *replaying)
 {
-    const struct track *behind = NULL;
+    struct cause_check causes = {replaying};
+    for (size_t i = 0; i < replaying->track_count; i++)
+        cause_each(replaying->tracks[i]->replica, require_cause, &causes);
+    const struct track *behind = causes.behind;
     for (size_t i = 0; i < replaying->track_count; i++) {
         struct track *track = replaying->tracks[i];
         if (track->required_index &&

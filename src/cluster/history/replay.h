@@ -4,6 +4,7 @@
 
 #include "cluster/history/archive.h"
 #include "cluster/partition/map/map.h"
+#include "replica/cause.h"
 #include "replica/driver/offline.h"
 
 /*
@@ -48,6 +49,9 @@ struct replay_machine {
     /* Set @out_ops to callbacks that keep the state on disk. NULL if the machine has no such
      * variant. */
     void (*use_disk)(void *config, struct replica_machine_ops *out_ops);
+    /* Get the entry of another partition from which @command, which may be any bytes, follows. Its
+     * index is 0 if there is none. This callback may be NULL. */
+    struct cause (*cause_of)(struct bytes command);
 };
 
 struct replay_step {

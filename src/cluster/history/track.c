@@ -5,6 +5,7 @@
  * partitions, and makes their tracks continue past the requested time:
  *
  *   a COMMIT                          every participant has prepared the transaction
+ *   a message's delivery or removal   the other partition has sent or applied that message
  *   anything after a fence            the root's map has that generation
  *   the map that completes a split    the parent has its fence
  *
@@ -67,14 +68,13 @@ track_extend(struct replaying *replaying, struct track *track)
 }
 
 /*
- * A recovery cannot have lost a partition's part of a transaction that began well after the
- * recovery, so that part must come later in the log. The transaction's start time is capped at the
- * restored moment, because a wrong clock can put it far in the future.
+ * A recovery cannot have lost a partition's part of something that began well after the recovery,
+ * so that part must come later in the log. @begun_ms is capped at the restored moment, because a
+ * wrong clock can put it far in the future.
  */
 bool
-track_may_have_lost(const struct replaying *replaying, const struct track *track, struct txn_id id)
+track_may_have_lost(const struct replaying *replaying, const struct track *track, uint64_t begun_ms)
 {
-    uint64_t begun_ms = id.timestamp / 1000;
     begun_ms = begun_ms < replaying->result->time_ms ? begun_ms : replaying->result->time_ms;
     bool is_later = begun_ms > HISTORY_SKEW_MS && !mutation_on(MUTATION_UNDO_LATE_IS_LOST) &&
                     start_was_in_use(&track->start.chain, begun_ms - HISTORY_SKEW_MS);
@@ -88,7 +88,7 @@ track_require_prepared(struct replaying *replaying, struct txn_id id,
     struct track *track = track_find(replaying, participant.partition);
     if (track_is_prepared(track, id, participant.record_number))
         return true;
-    if (track && track->was_recovered && track_may_have_lost(replaying, track, id))
+    if (track && track->was_recovered && track_may_have_lost(replaying, track, id.timestamp / 1000))
         return true;
     track_extend(replaying, track);
     return false;
@@ -157,6 +157,22 @@ may_commit(struct replaying *replaying, const struct track *track, const struct 
             return false;
     }
     return true;
+}
+
+/* ---- messages ---- */
+
+bool
+track_require_cause(struct replaying *replaying, struct cause cause)
+{
+    struct track *track = track_find(replaying, cause.partition);
+    if (cause.index == 0 || mutation_on(MUTATION_OUTBOX_CAUSE_IGNORED))
+        return true;
+    if (track && (track->reader.next_index - track->has_entry > cause.index ||
+                  track->start.base->block.time_ms > cause.time_ms + CAUSE_LOST_MS ||
+                  (track->was_recovered && track_may_have_lost(replaying, track, cause.time_ms))))
+        return true;
+    track_extend(replaying, track);
+    return false;
 }
 
 /* ---- the map ---- */
@@ -354,7 +370,14 @@ may_apply(struct replaying *replaying, struct track *track, struct bytes command
     }
     if (is_root && in_session && control_is(command))
         return may_store_map(replaying, command);
-    return !commit || may_commit(replaying, track, commit);
+    if (commit)
+        return may_commit(replaying, track, commit);
+    if (!replaying->job->machine->cause_of)
+        return true;
+    struct cause cause =
+        replaying->job->machine->cause_of(offline_machine_command(command, in_session));
+    cause.time_ms = time_ms;
+    return track_require_cause(replaying, cause);
 }
 
 void

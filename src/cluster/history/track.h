@@ -111,9 +111,11 @@ bool track_is_prepared(const struct track *track, struct txn_id id, uint64_t num
  */
 bool track_require_prepared(struct replaying *replaying, struct txn_id id,
                             struct txn_participant participant);
-/* track_may_have_lost - whether the recovery of @track may have lost its part of @id. */
+/* track_require_cause - the same for the whole entry that @cause names. */
+bool track_require_cause(struct replaying *replaying, struct cause cause);
+/* track_may_have_lost - whether the recovery of @track may have lost what began at @begun_ms. */
 bool track_may_have_lost(const struct replaying *replaying, const struct track *track,
-                         struct txn_id id);
+                         uint64_t begun_ms);
 /* track_open_record - the participant's record, unless it is absent or committed. */
 const struct txn_record *track_open_record(const struct track *track, struct txn_id id,
                                            uint64_t number);

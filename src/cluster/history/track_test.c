@@ -18,7 +18,7 @@ may_be_lost(enum track_state state, uint64_t begun_ms, uint64_t moment_ms)
     const struct track track = {.start.chain = {.first = items, .end = items + 2}, .state = state};
     struct replay result = {.time_ms = moment_ms};
     const struct replaying replaying = {.result = &result};
-    return track_may_have_lost(&replaying, &track, (struct txn_id){.timestamp = begun_ms * 1000});
+    return track_may_have_lost(&replaying, &track, begun_ms);
 }
 
 static void

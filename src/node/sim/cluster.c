@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/audit.h"
+#include "base/audit_outbox.h"
 #include "base/mem.h"
 #include "base/units.h"
 #include "core/stand_in_cluster.h"
@@ -93,8 +95,9 @@ node_sim_restore(const struct node_settings *settings, char out_why[512])
     if (stand_in_node() != 1 || !stand_in->cluster->to_restore)
         return 0;
     struct stand_in_cluster *cluster = stand_in->cluster;
+    uint8_t original[CLUSTER_ID_BYTES];
     const struct backup_restore restore = {BACKUP_FILE, settings->replica.data_dir,
-                                           settings->replica.cluster_name, 1};
+                                           settings->replica.cluster_name, 1, .replaces = original};
     struct checkpoint_info info;
     uint32_t group_count;
     cluster->put_file(BACKUP_FILE, cluster->to_restore, cluster->to_restore_bytes);
@@ -103,6 +106,9 @@ node_sim_restore(const struct node_settings *settings, char out_why[512])
     if (rc < 0 && rc != -ENOENT)
         return why_fail(out_why, rc, "cannot empty %.300s for the restore: %s", restore.data_dir,
                         skein_error_text(rc));
+    if ((rc = backup_verify(BACKUP_FILE, NULL, &info, &group_count, out_why)) < 0)
+        return rc;
+    cluster_id_of_backup(original, info.cluster);
     rc = backup_restore(&restore, &info, &group_count, out_why);
     if (rc == 0)
         cluster->to_restore = NULL;
@@ -117,6 +123,16 @@ answer(uint64_t serial, int rc, const void *result, size_t count, const char *wh
     stand_in->cluster->answer(serial, rc, rc < 0 ? why : result, rc < 0 ? strlen(why) : count);
 }
 
+/* Tells the judge of messages which state a restore will bring back. */
+static int
+audit_backup(void *serial, const struct checkpoint_info *info, struct checkpoint_reader *reader)
+{
+    if (*(const uint64_t *)serial == stand_in->cluster->order.serial)
+        (void)audit_outbox(AUDIT_OUTBOX_SAVED, skein_fiber_self(),
+                           audit_hash(info->cluster, sizeof info->cluster), info->snapshot.index);
+    return 0;
+}
+
 static void
 save_backup(struct skein_node *node, uint64_t serial)
 {
@@ -126,6 +142,8 @@ save_backup(struct skein_node *node, uint64_t serial)
     int rc = skein_node_backup(node, BACKUP_FILE, why);
     if (rc == 0)
         rc = skein_file_load(BACKUP_FILE, BACKUP_BYTES_MAX, &data, &count);
+    if (rc == 0 && node->machine.adapter->ops.outbox_edition)
+        rc = backup_read_state(BACKUP_FILE, audit_backup, &serial, why);
     answer(serial, rc, data, count, why);
     skein_free(data);
 }

@@ -6,8 +6,10 @@
 #include <string.h>
 
 #include "base/hash/hash_slot.h"
+#include "base/mutation.h"
 #include "base/options.h"
 #include "replica/api/adapter.h"
+#include "replica/api/outbox_audit.h"
 #include "replica/state/log.h"
 #include "skein/outbox.h"
 #include "table/api.h"
@@ -23,6 +25,7 @@ adapter_outbox_init(struct adapted *adapted)
     table->reserved.prefix = bytes_borrow(OUTBOX_PREFIX, OUTBOX_PREFIX_BYTES);
     adapted->outbox.rows = (struct outbox_rows){.table = table, .failure = &adapted->failure};
     skein_waitq_init(&adapted->outbox.rows.changed);
+    (void)audit_outbox(AUDIT_OUTBOX_OPENED, adapted);
 }
 
 bool
@@ -39,6 +42,8 @@ adapter_outbox_rows(struct adapted *adapted)
     if (adapted->adapter->update_mask)
         adapted->adapter->update_mask(adapted);
     adapted->outbox.rows.lineage = adapter_cluster_id(adapted);
+    if (mutation_on(MUTATION_OUTBOX_ID_REUSED))
+        adapted->outbox.rows.lineage = adapter_partition(adapted);
     return &adapted->outbox.rows;
 }
 
@@ -158,6 +163,8 @@ stage(enum table_change_kind kind, struct outbox_message *message, const char *f
         guard->is_over_limit = outbox_pressure(rows) != 0;
     message->edition = adapter_edition(adapted);
     message->area = message->due_ms ? OUTBOX_LATER : outbox_queue_area(message);
+    if (mutation_on(MUTATION_OUTBOX_EARLY) && message->name.count == 0)
+        message->area = outbox_queue_area(message);
     rows->value.count = 0;
     outbox_encode(&rows->value, message);
     adapter_outbox_stage(
@@ -208,12 +215,14 @@ store_staged(struct outbox_rows *rows, const struct table_change *change, uint64
         return;
     if (message.name.count > 0 && outbox_get_named(rows, &message, &old)) {
         outbox_remove(rows, &old.message);
+        outbox_audit(rows, AUDIT_OUTBOX_CANCELLED, &old.message);
         bytes_unref(&old.value);
     }
     if (change->kind == TABLE_CHANGE_CANCEL)
         return;
     message.sent_ms = time_ms;
     outbox_add(rows, &message);
+    outbox_audit(rows, AUDIT_OUTBOX_SENT, &message);
 }
 
 void

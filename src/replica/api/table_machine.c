@@ -92,7 +92,10 @@ merge_entry(void *context, struct bytes key, struct bytes value)
         return inner->ops->put(inner, key.data, key.count, value);
     if (rc < 0)
         return rc;
-    if (loading->extras->merge_value) {
+    /* The partitions of a stale backup may overlap. Either copy of a message will do. */
+    if (loading->extras->outbox_edition && outbox_is_row(key)) {
+        rc = 0;
+    } else if (loading->extras->merge_value) {
         CALLBACK(loading->extras->merge_value(bytes_to_public(key), bytes_to_public(first),
                                               bytes_to_public(value),
                                               &(struct skein_reply){&merged}));

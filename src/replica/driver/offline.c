@@ -140,7 +140,13 @@ offline_commit(struct replica *replica, struct txn_id id, uint64_t record_number
     const struct txn_request commit = {TXN_COMMIT, id, TXN_FORCED, .record_number = record_number,
                                        .time_ms = time_ms};
     const struct replica_command command = {replica->applied_index, replica->log_time_ms};
+    uint8_t *cluster = replica->host->identity.map.cluster, own[CLUSTER_ID_BYTES];
+    memcpy(own, cluster, sizeof own);
+    /* The log had other commands here, and their messages got the next ids of its lineage. */
+    if (replica->host->options.machine_ops->outbox_edition)
+        cluster_id_draw(cluster);
     (void)txn_apply(replica, &commit, &command, NULL);
+    memcpy(cluster, own, sizeof own);
     (void)persist_machine_failed(replica);
 }
 

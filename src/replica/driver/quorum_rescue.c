@@ -7,6 +7,7 @@
 #include "replica/apply/fatal.h"
 #include "replica/driver/host.h"
 #include "replica/fence.h"
+#include "replica/session/outbox_records.h"
 #include "replica/recovery/quorum_rescue.h"
 
 #include <errno.h>
@@ -22,6 +23,7 @@
 #include "replica/membership/cluster_id.h"
 #include "replica/recovery/startup.h"
 #include "replica/replica.h"
+#include "replica/session/sessions_internal.h"
 #include "replica/snapshot/checkpoint.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -186,6 +188,23 @@ write_piece(struct replica_sink *sink, const void *data, size_t count)
     return checkpoint_write(BASE_CONTAINER_OF(sink, struct file_sink, base)->writer, data, count);
 }
 
+/* A recovered test copy stays one, even if only a later version of its program has handlers. */
+static int
+note_recovery(const struct replica *root, const struct replica_machine_ops *ops)
+{
+    const uint8_t *id = root->host->identity.map.cluster;
+    const struct outbox_doubt doubt = {OUTBOX_DOUBT_RECOVERY, skein_wall_ns() / 1000000};
+    if (!ops->upgrade) /* only a user's machine has these callbacks */
+        return 0;
+    struct wire_writer changes = {0};
+    (void)outbox_amend_copy(&changes, root->sessions->table, id, id);
+    if (ops->outbox_edition > 0 && root->edition.machine >= ops->outbox_edition)
+        outbox_amend_doubt(&changes, doubt);
+    int rc = registry_amend(root->sessions->table, bytes_borrow(changes.data, changes.count));
+    wire_writer_deinit(&changes);
+    return rc;
+}
+
 static int
 stage_group(struct rescue *rescue, struct replica *replica, const struct identity *next)
 {
@@ -201,6 +220,9 @@ stage_group(struct rescue *rescue, struct replica *replica, const struct identit
         rc = skein_file_mkdir(dir, 0700);
     }
     if (rc < 0 || replica->applied_index == 0)
+        return rc;
+    if (replica->group == 0 && rescue->options->partition == 0 &&
+        (rc = note_recovery(replica, rescue->options->machine_ops)) < 0)
         return rc;
     checkpoint_describe(replica, &info);
     info.snapshot.config = raft_config_of(next->map.ids, 1);

@@ -2,6 +2,7 @@
 #include "replica/outbox/rows.h"
 
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "table/api.h"
 
 /* A cursor passes this many hidden rows before it lets its caller yield. */
@@ -321,6 +322,8 @@ outbox_add(struct outbox_rows *rows, struct outbox_message *message)
 {
     uint64_t last_number = read_slot(rows, message->slot).last_number;
     struct clock clock = read_clock(rows);
+    if (mutation_on(MUTATION_OUTBOX_OVERTAKES))
+        last_number = 0;
     clock.number = amount_max(clock.number, last_number) + 1;
     write_clock(rows, clock);
     message->position = (struct outbox_id){clock.number, rows->lineage};

@@ -38,8 +38,17 @@ fence_is_in(struct table *table)
 }
 
 bool
+fence_is_cause(struct bytes key, struct bytes value)
+{
+    return key.count == FENCE_CAUSE_KEY_BYTES && value.count == FENCE_CAUSE_BYTES &&
+           memcmp(key.data, FENCE_CAUSE_KEY, FENCE_KEY_BYTES) == 0;
+}
+
+bool
 fence_owns(struct bytes key, struct bytes value)
 {
+    if (fence_is_cause(key, value))
+        return true;
     if (key.count == FENCE_PIECE_KEY_BYTES)
         return memcmp(key.data, FENCE_PIECE_KEY, FENCE_KEY_BYTES) == 0;
     if (key.count != FENCE_KEY_BYTES || value.count < FENCE_NUMBER_BYTES)

@@ -18,6 +18,9 @@
 /* Followed by a u32, this is the key of one piece of a delta (control/delta.c). */
 #define FENCE_PIECE_KEY "pd"
 #define FENCE_PIECE_KEY_BYTES 6u
+#define FENCE_CAUSE_KEY "px" /* replica/cause.h */
+#define FENCE_CAUSE_KEY_BYTES 6u
+#define FENCE_CAUSE_BYTES 16u
 #define FENCE_KEY_BYTES 2u
 #define FENCE_NUMBER_BYTES 4u
 
@@ -33,6 +36,7 @@ uint32_t fence_record_get(struct table *table, const char *key, struct bytes *ou
 /* fence_is_in - whether a session table holds a partition map or a generation, or belongs to the
  * child of a split. */
 bool fence_is_in(struct table *table);
+bool fence_is_cause(struct bytes key, struct bytes value);
 /* fence_owns - whether a key and value from a checkpoint form one of the records defined above. */
 bool fence_owns(struct bytes key, struct bytes value);
 

@@ -74,12 +74,29 @@ has_edition(const struct replica *replica, uint16_t edition)
     return edition && replica->edition.machine >= edition;
 }
 
+/* Whether @request takes no more than a shared lock on the whole partition (txn_snapshot.h). */
+static bool
+suits_backup(const struct txn_request *request)
+{
+    if (request->queries.count > 0 || request->commands.count > 0)
+        return false;
+    if (request->locks.count != TXN_LOCK_BYTES)
+        return request->locks.count == 0;
+    const struct txn_lock lock = txn_lock_at(request->locks, 0);
+    return lock.hash == TXN_ALL && !lock.is_exclusive;
+}
+
 bool
 txn_decode(const struct replica *replica, struct bytes command, struct txn_request *out_request)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    if (!txn_is_request(command) || !has_edition(replica, ops->txn_edition) ||
+    bool has_transactions = has_edition(replica, ops->txn_edition);
+    if (!txn_is_request(command) ||
+        !(has_transactions || has_edition(replica, ops->outbox_edition)) ||
         !txn_request_decode(body_of(command), out_request))
+        return false;
+    /* Messages pass between partitions, so their backups need locks even without transactions. */
+    if (!has_transactions && (!suits_backup(out_request) || mutation_on(MUTATION_OUTBOX_UNLOCKED)))
         return false;
     return !(out_request->flags & TXN_TIMED) || has_edition(replica, ops->txn_time_edition);
 }

@@ -287,7 +287,10 @@ would_divide_transaction(const struct replica *replica, struct replica_edition n
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     struct raft_status status;
-    if (!ops->upgrade || !ops->txn_edition || replica->edition.machine < ops->txn_edition ||
+    /* A migration may send messages, so it must not run under a backup's lock either. */
+    bool has_locks = (ops->txn_edition && replica->edition.machine >= ops->txn_edition) ||
+                     (ops->outbox_edition && replica->edition.machine >= ops->outbox_edition);
+    if (!ops->upgrade || !has_locks ||
         (next.machine <= replica->edition.machine && !migration_is_pending(replica)))
         return false;
     raft_status(replica->raft, &status);

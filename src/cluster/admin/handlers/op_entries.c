@@ -5,7 +5,7 @@
 
 #include "base/text/escape.h"
 #include "base/text/hex.h"
-#include "cluster/admin/internal.h"
+#include "cluster/admin/restored.h"
 #include "cluster/admin/schema.h"
 #include "cluster/partition/api/api_entries.h"
 #include "cluster/partition/node.h"
@@ -109,7 +109,7 @@ report_load(struct admin_call *call, int rc, uint16_t edition)
             edition);
     else if (rc == PARTITION_LOAD_NOT_BEGUN)
         admin_fail(call, 409, "refused", "no load is in progress; another one may have ended it");
-    else if (rc > 0)
+    else if (rc > 0 && rc != PARTITION_LOAD_MIXES)
         admin_fail(call, 400, "invalid",
                    "the body is not a batch of entries; use skein backup load");
     else if (rc < 0)
@@ -128,7 +128,8 @@ check_rows(struct admin_call *call, const struct partition_entries *load)
     const struct bytes types = bytes_borrow(schema, strlen(schema));
     while (wire_left(&in) > 0 && !in.failed) {
         const struct bytes key = txn_get_list(&in), value = txn_get_list(&in);
-        if (!in.failed && !schema_reads_row(types, key, value)) {
+        bool is_message = load->adapter->ops.outbox_edition && outbox_is_row(key);
+        if (!in.failed && !is_message && !schema_reads_row(types, key, value)) {
             char name[128];
             (void)escape_name(key.data, key.count, name, sizeof name);
             admin_fail(call, 409, "refused",
@@ -141,6 +142,22 @@ check_rows(struct admin_call *call, const struct partition_entries *load)
             skein_yield();
     }
     return true;
+}
+
+/* Returns false if @call has failed. */
+static bool
+record_doubt(struct admin_call *call, const struct partition_entries *load)
+{
+    const struct partition_entries check = {load->adapter, PARTITION_LOAD_CHECK, load->edition};
+    if (load->step != PARTITION_LOAD_BEGIN || !load->adapter->ops.outbox_edition)
+        return true;
+    int rc =
+        partition_load_entries(call->subject.partitions, &check, call->admin->options.timeout_ns);
+    if (rc == PARTITION_LOAD_MIXES)
+        return admin_record_doubt(call, OUTBOX_DOUBT_MIXED_LOAD);
+    report_load(call, rc, load->edition);
+    return rc == 0 && (!admin_is_true(call->args, "stale") ||
+                       admin_record_doubt(call, OUTBOX_DOUBT_STALE_BACKUP));
 }
 
 void
@@ -162,7 +179,7 @@ admin_load_entries(struct admin_call *call)
             call, 409, "refused",
             "the backup is of the service \"%s\", but this cluster runs \"%s\"; correct --connect",
             service, load.adapter->user.name);
-    else if (check_rows(call, &load))
+    else if (check_rows(call, &load) && record_doubt(call, &load))
         report_load(call,
                     partition_load_entries(call->subject.partitions, &load,
                                            call->admin->options.timeout_ns),

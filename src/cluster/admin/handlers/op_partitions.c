@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The partition map. */
-#include "cluster/admin/internal.h"
+#include "cluster/admin/restored.h"
 #include "cluster/partition/operator.h"
 
 static json_t *
@@ -163,9 +163,12 @@ give_order(struct admin_call *call, const struct partition_order *order)
     char why[512];
     int rc = partition_order(call->subject.partitions, order, call->deadline_ns, why);
     struct partition_map_status map_status;
+    bool is_refused = rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT;
+    if (order->kind == PARTITION_ORDER_RECOVER && !is_refused &&
+        !admin_record_doubt(call, OUTBOX_DOUBT_RECOVERY))
+        return;
     if (rc < 0) {
-        admin_fail_with(call, rc == -SKEIN_EREFUSED || rc == -SKEIN_EFORMAT ? rc : -SKEIN_EUNKNOWN,
-                        why);
+        admin_fail_with(call, is_refused ? rc : -SKEIN_EUNKNOWN, why);
         return;
     }
     if (call->is_command) /* its reply has no map */

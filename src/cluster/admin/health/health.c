@@ -4,6 +4,7 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/admin/relays.h"
+#include "cluster/admin/restored.h"
 #include "replica/replica.h"
 #include "skein/metrics.h"
 #include "skein/version.h"
@@ -163,6 +164,7 @@ open_with_nodes(struct skein_admin *admin, unsigned map_flags)
     list_nodes(health);
     health_judge_nodes(health);
     health_judge_backup(health);
+    health_judge_restored(health);
     health_judge_history(health);
     health_judge_shipping(health);
     health_judge_digests(health);

@@ -157,6 +157,12 @@ ROW(SLOW_CALLBACK, "slow_callback", NOTICE, "../library/tables.md",
     "names the callback.")
 ROW(TIMER_OVERDUE, "timer_overdue", WARNING, "../library/machines.md#timers",
     "A service's timer has been due for over 10 s, because its commands are stuck or far behind.")
+ROW(HANDLERS_HELD, "handlers_held", WARNING, "../library/node.md#backups",
+    "A service was restored as a test copy, so its handlers wait for `skein cluster "
+    "start-handlers`.")
+ROW(MESSAGES_IN_DOUBT, "messages_in_doubt", WARNING, "../library/node.md#backups",
+    "Within the last day, a stale backup, a recovery or a load over existing data may have lost or "
+    "repeated messages.")
 ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/partitions.md#backups",
     "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
 ROW(UNFINISHED_DROP, "unfinished_drop", WARNING,

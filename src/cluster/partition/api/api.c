@@ -23,6 +23,7 @@
 #include "core/story.h"
 #include "replica/api/activity.h"
 #include "replica/api/api.h"
+#include "replica/api/outbox_audit.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
@@ -151,6 +152,9 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
         partition_run_load(machine, body_of(command->data), false, reply);
     } else if (has_kind(command->data, COMMAND_ROWS)) {
         partition_run_rows(machine, body_of(command->data), reply);
+    } else if (has_kind(command->data, COMMAND_SETTLE) && adapter_has_outbox(machine)) {
+        outbox_audit_all(adapter_outbox_rows(machine)); /* node/sim/census.c */
+        wire_put_u8(reply, 1);
     }
 }
 

@@ -4,11 +4,13 @@
 #include <string.h>
 
 #include "base/amount.h"
+#include "base/audit_outbox.h"
 #include "base/text/escape.h"
 #include "cluster/partition/api/api_table.h"
 #include "cluster/partition/api/commands.h"
 #include "replica/locks/protocol.h"
 #include "replica/pruning.h"
+#include "skein/outbox.h"
 #include "skein/shard.h"
 #include "table/api.h"
 
@@ -145,10 +147,79 @@ takes_edition(const struct adapted *adapted, uint16_t edition)
     return edition <= adapter_edition(adapted);
 }
 
+/* The marks say which messages the present entries reflect. The backup's entries replace those, and
+ * bring their own marks. */
+static void
+forget_marks(struct adapted *adapted)
+{
+    struct table *table = ((struct skein_table *)adapted->user)->inner;
+    struct wire_writer prefix = {0};
+    struct bytes key, value;
+    outbox_put_area(&prefix, OUTBOX_MARK);
+    struct table_snapshot *snapshot = table->ops->snapshot_take(table);
+    struct table_cursor *cursor =
+        table->ops->cursor_open(table, snapshot, prefix.data, prefix.count);
+    int rc = 0;
+    while (rc == 0 && (rc = table->ops->cursor_next(cursor, &key, &value)) == 0 &&
+           outbox_area_of(key) == OUTBOX_MARK)
+        rc = table_write_reserved(adapted->user, key, (struct bytes){0});
+    note_failure(adapted, rc);
+    table->ops->cursor_close(cursor);
+    table->ops->snapshot_release(snapshot);
+    wire_writer_deinit(&prefix);
+    (void)audit_outbox(AUDIT_OUTBOX_MAY_BE_LOST);
+}
+
+/* Whether the row with @key, which may come from any file, is one that stores @message. */
+static bool
+is_row_of(struct bytes key, const struct outbox_message *message)
+{
+    struct wire_writer own = {0};
+    outbox_put_key(&own, message);
+    bool is_equal = skein_bytes_equal(bytes_to_public(key), bytes_to_public(txn_view(&own)));
+    wire_writer_deinit(&own);
+    bool may_have_name = message->area == OUTBOX_LATER || message->area == OUTBOX_OWN;
+    return is_equal && message->from.count <= SKEIN_OUTBOX_KEY_BYTES_MAX &&
+           message->name.count <= (may_have_name ? SKEIN_OUTBOX_KEY_BYTES_MAX : 0);
+}
+
+/* Adds a backup's message to those that wait here, which rebuilds the rows of its slot and its
+ * name. The backup's clocks are left out, because one that is set back would repeat ids. */
+static void
+load_outbox_row(struct adapted *adapted, struct bytes key, struct bytes value)
+{
+    struct outbox_rows *rows = adapter_outbox_rows(adapted);
+    struct outbox_message message;
+    struct outbox_row old;
+    if (outbox_area_of(key) == OUTBOX_MARK)
+        note_failure(adapted, table_write_reserved(adapted->user, key, value));
+    if (!outbox_decode(value, &message) || !is_row_of(key, &message))
+        return;
+    if (outbox_get(rows, key, &old) ||
+        (message.name.count > 0 && outbox_get_named(rows, &message, &old))) {
+        outbox_remove(rows, &old.message);
+        bytes_unref(&old.value);
+    }
+    outbox_put(rows, &message);
+}
+
+static enum partition_load_verdict
+check_entries(struct adapted *adapted, enum partition_load_step step)
+{
+    struct skein_table_stats stats;
+    bool has_outbox = adapter_has_outbox(adapted);
+    skein_table_stats(adapted->user, &stats);
+    if (stats.key_count == 0 && !(has_outbox && outbox_sum(adapter_outbox_rows(adapted)).bytes > 0))
+        return PARTITION_LOAD_OK;
+    if (step == PARTITION_LOAD_CHECK_EMPTY)
+        return PARTITION_LOAD_NOT_EMPTY;
+    return has_outbox && !pruning_is_loading(adapted->replica) ? PARTITION_LOAD_MIXES
+                                                               : PARTITION_LOAD_OK;
+}
+
 static enum partition_load_verdict
 take_step(struct adapted *adapted, struct wire_reader in, bool writes)
 {
-    struct skein_table_stats stats;
     uint8_t step = wire_get_u8(&in);
     uint16_t edition = wire_get_u16(&in);
     if (!are_entries(in) || step > PARTITION_LOAD_END || writes != (step >= PARTITION_LOAD_BEGIN))
@@ -156,10 +227,11 @@ take_step(struct adapted *adapted, struct wire_reader in, bool writes)
     if (step != PARTITION_LOAD_END && !takes_edition(adapted, edition))
         return PARTITION_LOAD_OTHER_EDITION;
     partition_update_mask(adapted);
-    if (step == PARTITION_LOAD_CHECK_EMPTY) {
-        skein_table_stats(adapted->user, &stats);
-        return stats.key_count > 0 ? PARTITION_LOAD_NOT_EMPTY : PARTITION_LOAD_OK;
-    }
+    if (step < PARTITION_LOAD_BEGIN)
+        return check_entries(adapted, step);
+    if (step == PARTITION_LOAD_BEGIN && adapter_has_outbox(adapted) &&
+        !pruning_is_loading(adapted->replica))
+        forget_marks(adapted);
     if (step == PARTITION_LOAD_BEGIN || step == PARTITION_LOAD_END)
         pruning_set_loading(adapted->replica, step == PARTITION_LOAD_BEGIN);
     if (step != PARTITION_LOAD_ENTRIES)
@@ -170,8 +242,11 @@ take_step(struct adapted *adapted, struct wire_reader in, bool writes)
     adapter_feed_skip(adapted); /* like a restore, a load makes followers read the state again */
     while (wire_left(&in) > 0 && adapted->failure == 0) {
         const struct bytes key = txn_get_list(&in), value = txn_get_list(&in);
-        note_failure(adapted, skein_table_write(adapted->user, key.data, key.count, value.data,
-                                                value.count));
+        if (adapter_has_outbox(adapted) && outbox_is_row(key))
+            load_outbox_row(adapted, key, value);
+        else
+            note_failure(adapted, skein_table_write(adapted->user, key.data, key.count, value.data,
+                                                    value.count));
     }
     return PARTITION_LOAD_OK;
 }

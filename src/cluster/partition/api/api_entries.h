@@ -42,7 +42,9 @@ enum partition_load_verdict {
     PARTITION_LOAD_NOT_EMPTY,
     PARTITION_LOAD_OTHER_EDITION,
     PARTITION_LOAD_NOT_BEGUN,
-    PARTITION_LOAD_MALFORMED
+    PARTITION_LOAD_MALFORMED,
+    /* CHECK: the load may go on, but will mix its messages with entries that are in use. */
+    PARTITION_LOAD_MIXES
 };
 
 struct partition_entries {

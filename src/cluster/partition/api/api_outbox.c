@@ -2,8 +2,10 @@
 #include "cluster/partition/api/api_outbox.h"
 
 #include "base/amount.h"
+#include "base/mutation.h"
 #include "cluster/partition/api/api_table.h"
 #include "cluster/partition/api/commands.h"
+#include "replica/api/outbox_audit.h"
 #include "replica/edition.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
@@ -60,6 +62,15 @@ partition_outbox_put_message(struct wire_writer *out, const struct outbox_messag
     outbox_encode(out, &sent);
 }
 
+struct cause
+partition_outbox_cause(struct bytes command)
+{
+    if (command.count < HEAD_BYTES ||
+        (command.data[0] != COMMAND_DELIVER && command.data[0] != COMMAND_SETTLE))
+        return (struct cause){0};
+    return (struct cause){(uint32_t)wire_load(command.data + 1, 4), wire_load(command.data + 5, 8)};
+}
+
 /* ---- delivering ---- */
 
 struct delivery {
@@ -80,6 +91,8 @@ open_delivery(struct adapted *adapted, struct bytes command)
     delivery.waits = wire_get_u8(&delivery.in) != 0;
     delivery.senders.first = wire_get_u16(&delivery.in);
     delivery.senders.end = wire_get_u16(&delivery.in);
+    if (mutation_on(MUTATION_OUTBOX_MARK_TOO_WIDE))
+        delivery.senders = (struct partition_slots){0, SKEIN_PARTITION_SLOT_COUNT};
     return delivery;
 }
 
@@ -167,9 +180,11 @@ apply_message(struct delivery *delivery, const struct replica_command *command,
 {
     struct wire_writer *reply = &delivery->scratch;
     reply->count = 0;
+    outbox_audit(delivery->rows, AUDIT_OUTBOX_APPLIED, message);
     enum undo_cause cause = partition_table_deliver(delivery->adapted, command, reply);
     if (cause == UNDO_NONE || delivery->adapted->failure != 0)
         return;
+    outbox_audit(delivery->rows, AUDIT_OUTBOX_FAILED, message);
     struct outbox_message failed = *message;
     failed.area = OUTBOX_FAILED;
     failed.slot = message->to_slot;
@@ -201,7 +216,8 @@ take_message(struct delivery *delivery, struct replica_command command,
         outbox_remove(delivery->rows, message); /* first, since the command may reuse its name */
         apply_message(delivery, &command, message);
     } else if (verdict == OUTBOX_TAKEN &&
-               outbox_mark(delivery->rows, message, senders.first, senders.end)) {
+               (outbox_mark(delivery->rows, message, senders.first, senders.end) ||
+                mutation_on(MUTATION_OUTBOX_MARK_FORGOTTEN))) {
         apply_message(delivery, &command, message);
     }
     bytes_unref(&row.value);
@@ -235,8 +251,11 @@ static void
 finish(struct adapted *adapted, struct outbox_rows *rows, const struct outbox_message *message,
        const struct outbox_settlement *settlement, uint64_t time_ms)
 {
-    outbox_remove(rows, message);
-    if (settlement->bytes.count == 0 || message->area != OUTBOX_OUTSIDE)
+    bool is_outside = message->area == OUTBOX_OUTSIDE;
+    if (!is_outside || !mutation_on(MUTATION_OUTBOX_RESULT_TWICE))
+        outbox_remove(rows, message);
+    outbox_audit(rows, is_outside ? AUDIT_OUTBOX_HANDLED : AUDIT_OUTBOX_REMOVED, message);
+    if (settlement->bytes.count == 0 || !is_outside)
         return;
     struct outbox_message result = {
         .id = message->id,
@@ -248,6 +267,7 @@ finish(struct adapted *adapted, struct outbox_rows *rows, const struct outbox_me
         .data = settlement->bytes};
     result.area = outbox_queue_area(&result);
     outbox_add(rows, &result);
+    outbox_audit(rows, AUDIT_OUTBOX_MOVED, &result);
 }
 
 /* The row that keeps the place of the failed @message in its export. */
@@ -265,6 +285,7 @@ fail(struct outbox_rows *rows, struct outbox_message message,
 {
     const struct bytes reason = settlement->bytes;
     outbox_remove(rows, &message);
+    outbox_audit(rows, AUDIT_OUTBOX_FAILED, &message);
     message.area = OUTBOX_FAILED;
     message.holds = settlement->number == 1;
     message.reason = bytes_borrow(reason.data, amount_min(reason.count, OUTBOX_REASON_BYTES_MAX));
@@ -279,6 +300,7 @@ static void
 drop(struct outbox_rows *rows, const struct outbox_message *message)
 {
     outbox_remove(rows, message);
+    outbox_audit(rows, AUDIT_OUTBOX_DROPPED, message);
     if (!message->holds)
         return;
     const struct outbox_message placeholder = placeholder_of(*message);
@@ -298,6 +320,7 @@ retry(struct outbox_rows *rows, struct outbox_message message)
         outbox_put(rows, &message);
     else
         outbox_add(rows, &message);
+    outbox_audit(rows, AUDIT_OUTBOX_MOVED, &message);
 }
 
 /* Once another partition or a handler may have seen a message, cancelling it would be a race. */
@@ -305,10 +328,12 @@ static void
 release(struct outbox_rows *rows, struct outbox_message message)
 {
     outbox_remove(rows, &message);
+    outbox_audit(rows, AUDIT_OUTBOX_DUE, &message);
     message.area = outbox_queue_area(&message);
     if (message.area != OUTBOX_OWN)
         message.name = (struct bytes){0};
     outbox_add(rows, &message);
+    outbox_audit(rows, AUDIT_OUTBOX_MOVED, &message);
 }
 
 /* **Returns** whether @settlement suits @message. */
@@ -367,6 +392,9 @@ partition_outbox_apply(struct adapted *adapted, const struct replica_command *co
     if (command->data.count < HEAD_BYTES || !adapter_has_outbox(adapted) ||
         pruning_is_loading(adapted->replica))
         return;
+    struct cause cause = partition_outbox_cause(command->data);
+    cause.time_ms = command->time_ms;
+    cause_note(adapted->replica, cause);
     if (command->data.data[0] == COMMAND_DELIVER)
         deliver(adapted, command, reply);
     else

@@ -4,6 +4,7 @@
 
 #include "cluster/partition/map/map.h"
 #include "replica/api/adapter.h"
+#include "replica/cause.h"
 #include "replica/outbox/rows.h"
 
 /*
@@ -62,6 +63,9 @@ void partition_outbox_put_settlement(struct wire_writer *out, struct outbox_sett
 void partition_outbox_begin_deliver(struct wire_writer *out, struct outbox_cause cause, bool waits,
                                     struct partition_slots own);
 void partition_outbox_put_message(struct wire_writer *out, const struct outbox_message *message);
+
+/* partition_outbox_cause - the cause of @command, which may be any bytes, without a time. */
+struct cause partition_outbox_cause(struct bytes command);
 
 /* partition_outbox_apply - apply either command, with its first byte. @reply may be NULL. */
 void partition_outbox_apply(struct adapted *adapted, const struct replica_command *command,

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/mutation.h"
 #include "base/hash/hash_slot.h"
 #include "cluster/partition/api/commands.h"
 #include "core/story.h"
@@ -303,6 +304,8 @@ set_row(void *machine, struct bytes key, const struct bytes *value)
 {
     struct adapted *adapted = machine;
     struct table *table = table_of(machine);
+    if (mutation_on(MUTATION_OUTBOX_SPLIT_LOSES) && outbox_area_of(key) == OUTBOX_LATER)
+        return;
     int rc = value ? table->ops->put(table, key.data, key.count, *value)
                    : table->ops->remove(table, key.data, key.count);
     if (rc < 0 && rc != -SKEIN_ENOTFOUND && adapted->failure == 0)

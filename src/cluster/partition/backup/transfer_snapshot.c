@@ -14,6 +14,7 @@
  */
 #include <errno.h>
 
+#include "base/audit_outbox.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "base/units.h"
@@ -234,6 +235,7 @@ static int
 capture_all(void *arg, uint64_t patience_ns)
 {
     struct transfer_snapshot *snapshot = arg;
+    (void)audit_outbox(AUDIT_OUTBOX_CAPTURING, skein_fiber_self());
     /* Simulate a stall of this node between two requests, which may outlast its locks. */
     if (buggify("backup.captures_apart")) {
         (void)tell(snapshot, TRANSFER_CAPTURE, 0, snapshot->count / 2, patience_ns, true);

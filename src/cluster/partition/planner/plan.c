@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/audit_outbox.h"
 #include "base/mem.h"
 #include "cluster/partition/planner/planner.h"
 
@@ -359,6 +360,7 @@ partition_plan_recover(struct partition_map *map, struct partition *partition, u
      * this map has routed. */
     partition->generation += PARTITION_GENERATION_SKIP;
     partition->moving = partition->recovering = true;
+    (void)audit_outbox(AUDIT_OUTBOX_MAY_BE_LOST);
     /* Prune the replica, because it may predate a split and hold keys outside the partition's
      * range. */
     partition->pruning = true;
