@@ -10,7 +10,7 @@ sim_world_lib = static_library('skein_sim_world', draw_page, 'draw/draw.c',
   'world/story.c', 'world/story_op.c',
   'world/net/nat.c', 'world/net/net_datagram.c', 'world/net/net_line.c', 'world/net/net_options.c', 'world/marks.c', 'hunt/coverage.c', 'hunt/guide.c', 'hunt/hunt.c',
   'runner/runner.c', 'runner/loop.c', 'runner/repeat.c', 'runner/shrinker.c', 'runner/tail.c',
-  'world/judge.c', 'world/judge_effects.c', 'world/raft_judge.c',
+  'world/judge.c', 'world/judge_effects.c', 'world/judge_outbox.c', 'world/raft_judge.c',
   'world/heap.c', 'world/net/net_stream.c', 'world/queue.c', 'world/setting_text.c', 'world/trace.c', 'world/world.c',
   include_directories: inc, dependencies: [core, obs])
 sim_world = declare_dependency(link_with: sim_world_lib, include_directories: inc,

@@ -10,10 +10,12 @@
 #include "base/usage.h"
 #include "sim/runner/loop.h"
 #include "sim/world/disk.h"
+#include "sim/world/judge_outbox.h"
 #include "sim/world/net/net.h"
 #include "sim/world/raft_judge.h"
 
 #define UNEXCUSED_EXIT_COUNT 3
+#define LAST_CENSUS_NS (3 * SECOND_NS)
 
 #define EVENTS_PER_SECOND_MAX 200000
 
@@ -443,6 +445,18 @@ run_world(struct skein_sim *sim, bool may_give_up)
                       : "");
 }
 
+/* A workload may end while messages still wait. The nodes then run on, until they have shown the
+ * judge that none is missing. That ends without a verdict if the workload has left them down. */
+static void
+take_last_census(struct skein_sim *sim)
+{
+    struct sim_world *world = &sim->world;
+    uint64_t end_ns = world->now_ns + LAST_CENSUS_NS;
+    while (sim->done && !sim->failed && world->now_ns < end_ns && judge_outbox_wants_census() &&
+           sim_world_run(world, world->now_ns + 10 * MS_NS))
+        continue;
+}
+
 int
 skein_sim_run(const struct skein_sim_options *options, struct skein_sim_result *out_result)
 {
@@ -495,6 +509,7 @@ skein_sim_run_with(const struct skein_sim_options *options, const struct skein_s
     sim_placeholders_open(&placeholders);
     open_world(&sim);
     run_world(&sim, options->time_ns_max == 0 && sim.options.faults != 0);
+    take_last_census(&sim);
     explain_exits(&sim);
     explain_programs(&sim);
     explain_loopback(&sim);

@@ -7,6 +7,7 @@
 #include "sim/program/files.h"
 #include "sim/user/user.h"
 #include "sim/world/disk.h"
+#include "sim/world/judge_outbox.h"
 
 #define POLL_NS (5 * MS_NS)
 #define RETRY_NS (50 * MS_NS)
@@ -211,7 +212,10 @@ skein_sim_backup(struct skein_sim *sim)
 {
     OBJECT_CHECK_LENT(sim);
     CHECK_CLUSTER(sim);
-    return insist(sim, NULL, NULL, &sim->cluster.backup);
+    int rc = insist(sim, NULL, NULL, &sim->cluster.backup);
+    if (rc == 0)
+        judge_outbox_keep_backup();
+    return rc;
 }
 
 static void
@@ -236,6 +240,7 @@ skein_sim_restore(struct skein_sim *sim)
     user_story_mark_restore();
     for (uint32_t node = 1; node <= shared->node_count; node++)
         destroy_node(sim, node);
+    judge_outbox_restore();
     shared->to_restore = cluster->backup->data;
     shared->to_restore_bytes = cluster->backup->count;
     /* As an operator would, start the empty nodes only after the one that has the state. */

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "replica/session/sessions.h"
+#include "sim/world/judge_outbox.h"
 #include "sim/world/raft_judge.h"
 
 #define FIRST_SLOT_COUNT 4096u
@@ -250,6 +251,8 @@ on_apply(struct sim_judge *judge, const struct audit_event *event)
         last = group->milestones[group->milestone_count - 1];
     if (replica->index == 0)
         return;
+    if (replica->group == 0 && group->milestone_count == 0)
+        judge_outbox_note_root();
     /* A later term at an index that was already applied means that an entry was lost, so forget the
      * Raft group's history. This is no violation: a program's faults may destroy every copy of an
      * entry, and then no guarantee holds. */
@@ -257,6 +260,7 @@ on_apply(struct sim_judge *judge, const struct audit_event *event)
         group->milestone_count = 0;
         group->key = fold(group->key, 0);
         judge->loss_count++;
+        judge_outbox_give_up();
         last = (struct milestone){0};
     }
     if (replica->index < last.index || replica->index_term < last.index_term)
@@ -900,12 +904,14 @@ sim_judge_start(struct sim_judge *judge, uint64_t seed)
     judge->repeat_per_mille = rates[prng_below(&judge->random, sizeof(rates) / sizeof(rates[0]))];
     current = judge;
     audit_hook = on_event;
+    judge_outbox_start(judge);
 }
 
 void
 sim_judge_stop(struct sim_judge *judge)
 {
     sim_raft_judge_stop();
+    judge_outbox_stop();
     audit_hook = NULL;
     current = NULL;
     for (size_t i = 0; i < judge->group_count; i++) {
