@@ -29,6 +29,7 @@ int cmd_undo(int argc, char **argv);
 int cmd_follow(int argc, char **argv);
 int cmd_api(int argc, char **argv);
 int cmd_events(int argc, char **argv);
+int cmd_outbox(int argc, char **argv);
 int cmd_rows(int argc, char **argv);
 int cmd_top(int argc, char **argv);
 int cmd_log(int argc, char **argv);

@@ -138,6 +138,11 @@ static const struct page pages[] = {
      "  $ skein rows\n"
      "  $ skein rows seats concert-7\n",
      {COMMON(API, {"limit", "the most rows to show"}, {"cursor", "continue an earlier listing"})}},
+    {"outbox",
+     "  $ skein outbox\n"
+     "  $ skein outbox retry --all --handler charge\n",
+     {COMMON(API, {"limit", "the most messages to list"}, {"all", "retry or drop all of them"},
+             {"handler", "with --all, only those for this handler"})}},
     {"key", "  $ skein key new node.key\n"
             "  $ skein key show node.key\n"},
     {"relay",

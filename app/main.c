@@ -33,6 +33,7 @@ static const struct command commands[] = {
     {"top", cmd_top, "watch the nodes, throughput, latency and events", "Watching and managing"},
     {"events", cmd_events, "follow elections, members, snapshots and other events"},
     {"rows", cmd_rows, "browse the tables of a typed service"},
+    {"outbox", cmd_outbox, "list, retry or drop the failed messages of a service"},
     {"metrics", cmd_metrics, "print the metrics of a node"},
     {"api", cmd_api, "call the management API: tokens, roles, backups and more"},
     {"log", cmd_log, "inspect or verify a node's write-ahead log"},

@@ -28,7 +28,7 @@ app_sources += files('backup/history/cmd_history.c', 'backup/history/bursts.c', 
   'backup/history/writes.c')
 app_sources += files('log/check.c', 'log/cmd_log.c')
 app_sources += files('manage/call.c', 'manage/cmd_api.c', 'manage/cmd_events.c', 'manage/cmd_rows.c', 'manage/cmd_top.c',
-  'manage/data.c', 'manage/patience.c', 'manage/resp.c', 'manage/wait.c')
+  'manage/cmd_outbox.c', 'manage/data.c', 'manage/patience.c', 'manage/resp.c', 'manage/wait.c')
 app_sources += files('relay/cmd_relay.c')
 app_sources += files('local/cmd_completion.c', 'local/cmd_config.c', 'local/cmd_iotune.c',
   'local/cmd_key.c', 'local/cmd_version.c')

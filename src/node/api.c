@@ -16,6 +16,7 @@
 #include "core/stand_in.h"
 #include "node/memory.h"
 #include "node/process.h"
+#include "node/outbox/handlers.h"
 #include "node/service.h"
 #include "node/sim/cluster.h"
 #include "replica/recovery/quorum_rescue.h"
@@ -146,7 +147,7 @@ create(struct skein_node **out_user, const struct skein_node_options *options,
        struct skein_config_schema *out_schema, char out_why[512])
 {
     int rc = node_machine_check(options, extras, out_why);
-    if (rc < 0)
+    if (rc < 0 || (rc = handlers_check(options->handlers, extras, out_why)) < 0)
         return rc;
     if (options->option_count && !options->options) {
         snprintf(out_why, 512, "options.option_count is set, but options.options is NULL");

@@ -16,7 +16,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',
   'ports/checks.c', 'ports/messaging' + (have_msg ? '.c' : '_off.c'), 'ports/ports.c',
   'ports/stream.c',
-  'outbox/batch.c', 'outbox/courier.c', 'outbox/dispatch.c',
+  'outbox/batch.c', 'outbox/courier.c', 'outbox/dispatch.c', 'outbox/figures.c', 'outbox/handlers.c',
   'binding/program.c', 'binding/sim.c', 'binding/sim_link.c',
   'binding/negotiate.c', 'binding/transaction.c', 'sim/census.c', 'sim/cluster.c', 'sim/fleet.c', 'sim/splits.c',
   'memory.c', 'sim/upgrade.c', 'understood.c', 'versions.c', 'watches.c',

@@ -109,6 +109,14 @@ if have_cluster and have_quic and jansson.found()
     test('node/inspect_' + case, find_program('inspect_test.py'),
       args: [skein_exe, node_inspected, case], suite: ['program'] + tier, timeout: 600)
   endforeach
+  node_handlers = executable('node_handlers_test', 'handlers_test.c',
+    dependencies: [node, sim_user, cmocka])
+  test('node/handlers', node_handlers, suite: 'unit', timeout: 300,
+    env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+  foreach case, tier : {'commands': ['long'], 'browser': ['full']}
+    test('node/failed_' + case, find_program('failed_test.py'),
+      args: [skein_exe, node_handlers, case], suite: ['program'] + tier, timeout: 300)
+  endforeach
   test('node/paused', find_program('paused_test.py'), args: node_web, suite: ['program', 'full'],
     timeout: 300)
   if have_http2 and have_msg

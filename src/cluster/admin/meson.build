@@ -10,7 +10,7 @@ admin_sources = admin_role_sources + files(
   'forward.c', 'json.c', 'openapi.c', 'operations.c', 'peers.c', 'places.c', 'report.c', 'rights.c',
   'status.c', 'watch.c', 'work.c', 'handlers/op_access.c', 'handlers/op_history.c',
   'handlers/op_entries.c', 'handlers/op_insight.c', 'handlers/op_members.c', 'handlers/op_node.c',
-  'handlers/op_partitions.c', 'handlers/op_rows.c', 'handlers/op_settings.c', 'handlers/op_storage.c', 'health/health.c',
+  'handlers/op_partitions.c', 'handlers/op_outbox.c', 'handlers/op_rows.c', 'handlers/op_settings.c', 'handlers/op_storage.c', 'health/health.c',
   'health/health_backup.c', 'health/health_discovery.c', 'health/health_groups.c',
   'health/health_history.c', 'health/health_nodes.c', 'health/health_shipping.c',
   'fingerprints.c', 'health/replaced.c',

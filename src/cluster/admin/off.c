@@ -29,6 +29,11 @@ admin_set_partitioned_backup(struct skein_admin *admin, backup_make_fn *save, vo
 }
 
 void
+admin_use_outbox(struct skein_admin *admin, admin_outbox_fn *measure, void *arg)
+{
+}
+
+void
 skein_admin_close(struct skein_admin *admin)
 {
 }

@@ -151,6 +151,15 @@ static const struct {
      "requested:integer begun:integer running:boolean groups:integer differed:integer "
      "skipped:integer first_skipped:string? ended_ms:integer? complete_ms:integer? "
      "findings:Finding[]"},
+    {"FailedMessages", "The last page has no `cursor`.", "messages:FailedMessage[] cursor:string?"},
+    {"FailedMessage",
+     "`key` is the routing key that has sent it, and a command has no `handler`. With `holds`, it "
+     "holds up the export of that key. The texts are printable, and `data` has only the first "
+     "1,024 bytes.",
+     "id:string key:string handler:string? sent_ms:integer holds:boolean reason:string data:string "
+     "data_bytes:integer"},
+    {"SettledMessages", "If there is a `cursor`, call again with it for the remaining messages.",
+     "count:integer cursor:string?"},
     {"Strays",
      "The stray entries in one page, with the partition and the escaped key of the first. `cursor` "
      "is null on the last page.",

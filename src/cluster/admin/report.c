@@ -501,6 +501,7 @@ measure(struct skein_admin *admin, struct admin_meter *meter, struct node_report
         admin_report_certificates(report, "client", admin->insight.service.client_tls);
     admin_report_certificates(report, "http", &admin->credentials.tls);
     add_service_problems(report, admin->insight.service.machine);
+    admin_report_outbox(admin, report);
     admin_report_access(admin, report);
     admin_report_settings(admin, report);
     admin_report_discovery(admin, report);

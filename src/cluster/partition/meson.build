@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 partition_lib = static_library('skein_partition',
   'admission.c', 'api/api.c', 'api/api_entries.c', 'api/api_map.c', 'api/api_outbox.c', 'api/api_prune.c', 'api/api_rows.c', 'api/api_shortage.c', 'api/api_table.c', 'api/api_transaction.c', 'replica/damage.c', 'split/delta.c',
-  'report/halted.c', 'host.c', 'report/local_links.c', 'report/local_report.c', 'replica/move.c', 'operator.c', 'replica/owner.c',
+  'api/api_failed.c', 'report/halted.c', 'host.c', 'report/local_links.c', 'report/local_report.c', 'replica/move.c', 'operator.c', 'replica/owner.c',
   'replica/part_replica.c', 'replica/part_replica_dir.c', 'replica/part_replica_lead.c', 'report/redundancy.c',
   'report/replica_reports.c', 'reserve.c', 'shortage.c', 'replica/retire.c', 'replica/shard_log.c', 'split/split.c', 'report/verify_call.c',
   'report/news.c', 'split/split_copy.c', 'split/split_seed.c',

@@ -3,9 +3,11 @@
 #include "node/outbox/courier.h"
 
 #include "base/units.h"
+#include "cluster/admin/insight.h"
 #include "cluster/partition/timeouts.h"
 #include "core/housekeeping.h"
 #include "node/outbox/dispatch.h"
+#include "node/outbox/handlers.h"
 #include "node/service.h"
 #include "replica/fence.h"
 #include "replica/pruning.h"
@@ -106,7 +108,10 @@ find_slots(struct courier *courier)
 static int
 run_fibers(struct courier *courier)
 {
-    return skein_spawn(&courier->scope, "outbox", dispatch_run, courier, SKEIN_STACK_LARGE);
+    int rc = skein_spawn(&courier->scope, "outbox", dispatch_run, courier, SKEIN_STACK_LARGE);
+    if (rc == 0 && courier->node->options.handlers)
+        rc = skein_spawn(&courier->scope, "handlers", handlers_run, courier, SKEIN_STACK_SMALL);
+    return rc;
 }
 
 /* Runs a courier for as long as @replica needs one. */
@@ -159,6 +164,7 @@ open_shard(void *node)
         &((struct skein_node *)node)->shards[skein_shard_index()].outbox;
     list_init(&here->couriers);
     skein_waitq_init(&here->changed);
+    outbox_figures_open(node);
     here->is_open = true;
     return 0;
 }
@@ -177,14 +183,18 @@ close_shard(void *node)
     while (!list_is_empty(&here->couriers))
         (void)!skein_wait(&here->changed, SKEIN_NEVER);
     skein_shield(false);
+    outbox_figures_close(node);
     return 0;
 }
 
 void
 node_outbox_start(struct skein_node *node)
 {
-    if (node->machine.adapter->ops.accompany)
-        partition_on_all(open_shard, node);
+    if (!node->machine.adapter->ops.accompany)
+        return;
+    partition_on_all(open_shard, node);
+    if (node->node.admin)
+        admin_use_outbox(node->node.admin, outbox_figures_measure, node);
 }
 
 void

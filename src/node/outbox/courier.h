@@ -40,6 +40,7 @@ struct node_outbox_shard {
     bool is_open;
     struct skein_list couriers;
     struct skein_waitq changed;
+    struct handler_counts *handler_counts; /* for each handler; NULL without the metrics */
 };
 
 /* courier_rows - the rows, which are valid until the fiber suspends. NULL once the courier is about

@@ -188,6 +188,9 @@ skein_outbox_send(const struct skein_outbox_message *message)
         fault = "a message's handler has an empty name; leave it NULL to send a command";
     else if (message->name.count > 0 && message->due_ms == 0)
         fault = "a message with a name needs a due time";
+    else if (message->idempotency_key.count > 0 &&
+             memchr(message->idempotency_key.data, '\0', message->idempotency_key.count))
+        fault = "a message's idempotency_key is text, and cannot contain a NUL";
     struct outbox_message own = {.due_ms = message->due_ms,
                                  .from = borrow(message->from),
                                  .handler = bytes_borrow(handler, handler ? strlen(handler) : 0),

@@ -3,7 +3,7 @@
 // no other panel, and each panel says when it is loading, old or failed.
 
 import { ask, findCluster, shownBase } from "./api.js";
-import { forgetKeys, openKeys, openRows } from "./keys.js";
+import { forgetKeys, openFailed, openKeys, openRows } from "./keys.js";
 import { login, onDenied } from "./login.js";
 import { forget, showCharts, showContended, showEvents, showMoves, showOverview, showSlow, state } from "./overview.js";
 import { byId, clock, element, fill, poll, setText, sleep } from "./view.js";
@@ -44,7 +44,10 @@ async function loadCluster() {
     cluster.failures_tolerated);
   setText("name", cluster.name);
   setText("source", `as node ${cluster.node} sees it, at ${clock(state.seenAt)}`);
-  const views = { "#overview": true, "#slow-log": showsCommands(cluster), "#keys": cluster.is_store, "#rows": cluster.is_typed };
+  const views = {
+    "#overview": true, "#slow-log": showsCommands(cluster), "#keys": cluster.is_store, "#rows": cluster.is_typed,
+    "#messages": cluster.members.some((node) => Number.isInteger(node.messages_waiting)),
+  };
   for (const link of document.querySelectorAll("nav a")) link.hidden = !views[link.hash];
   byId("slow-hint").hidden = !cluster.is_store;
   byId("content").hidden = false;
@@ -127,13 +130,14 @@ follow("change", always, (base) => (state.cluster.leader ? loadChange(base) : { 
 // ---- the views ----
 
 function showView() {
-  const wanted = ["#slow-log", "#keys", "#rows"].includes(location.hash) ? location.hash : "#overview";
+  const wanted = ["#slow-log", "#keys", "#rows", "#messages"].includes(location.hash) ? location.hash : "#overview";
   for (const link of document.querySelectorAll("nav a")) {
     link.ariaCurrent = link.hash === wanted ? "page" : null;
     byId(`${link.hash.slice(1)}-view`).hidden = link.hash !== wanted;
   }
   if (wanted === "#keys") openKeys();
   if (wanted === "#rows") openRows();
+  if (wanted === "#messages") openFailed();
   if (wanted === "#overview") showCharts();
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
-// The browsers of the store's keys and of a typed service's rows. They ask only the node that served the
-// page, because other members let a page do no more than an observer.
+// The browsers of the store's keys and of a service's rows and failed messages. They ask only the node that
+// served the page, because other members let a page do no more than an observer.
 // Keys and values reach the page only as text nodes.
 
 import { ask, otherBases, runs } from "./api.js";
@@ -50,7 +50,7 @@ const lifetime = (key) => (key.ttl_ms === null ? DASH : age(key.ttl_ms / 1000));
 
 // A search can take long, so only a node that does not even serve its files is given up early.
 async function browse(path) {
-  const answer = ask("", `browse/${path}`, { timeoutMs: TIMEOUT_MS }).catch((error) => ({ error }));
+  const answer = ask("", path, { timeoutMs: TIMEOUT_MS }).catch((error) => ({ error }));
   for (;;) {
     const page = await Promise.race([answer, sleep(SLOW_MS)]);
     if (page) return page;
@@ -61,6 +61,7 @@ async function browse(path) {
 // The API words a refusal for programs, with the names of operations, headers and error codes.
 function describeRefusal({ message }) {
   if (location.hash === "#rows") return "You may not browse rows. Sign in as an admin.";
+  if (location.hash === "#messages") return "You may not list failed messages. Sign in as an admin.";
   if (message.includes("needs the role")) {
     return "You may not browse keys. Sign in as a user who may read them, or with an admin's token.";
   }
@@ -109,7 +110,7 @@ function pager(id, operation, show) {
     Object.assign(byId(id), { hidden: Boolean(page.error), className: "sheet", scrollTop: 0 });
     if (!page.error) return say(page.missing_partitions?.length ? "warning" : "", show(page, query));
     say("critical", ...explain(page.error));
-    if (page.error.denied && operation !== "value") offerLogin();
+    if (page.error.denied && id !== "value") offerLogin();
     if (page.error.status < 500) return;
     sleep(RETRY_MS).then(() => mine === turn && !view.hidden && load(wanted, true));
   }
@@ -139,7 +140,7 @@ function valueRow(type, { cells, omitted }) {
   return element("tr", "", element("td", "", inline(cells[0])), element("td", "", ...fields));
 }
 
-const showValue = pager("value", "value", ({ key, rows }) => {
+const showValue = pager("value", "browse/value", ({ key, rows }) => {
   byId("value-name").replaceChildren(inline(key.name), " ", badge(TONES[key.type], key.type));
   const facts = [key.type === "string" ? size(key) : `${size(key)} element${key.size === 1 ? "" : "s"}`,
     key.ttl_ms === null ? "does not expire" : `expires in ${lifetime(key)}`];
@@ -172,7 +173,7 @@ function keyRow(key, db) {
   return row;
 }
 
-const showKeys = pager("key-list", "keys", ({ keys, cursor, missing_partitions: missing = [] }, { db }) => {
+const showKeys = pager("key-list", "browse/keys", ({ keys, cursor, missing_partitions: missing = [] }, { db }) => {
   keys.sort((a, b) => (a.name.text ?? "").localeCompare(b.name.text ?? "", "en", { numeric: true }));
   byId("key-list").replaceChildren(table(["Key", "Type", "Size", "Expires in"], keys.map((key) => keyRow(key, db))));
   byId("key-list").hidden = !keys.length;
@@ -193,8 +194,9 @@ function closeValue() {
 
 // ---- a typed service's rows ----
 
-const showRows = pager("row-list", "rows", ({ rows, skips }) => {
-  const cell = (text) => element("td", "", element("code", "", text));
+const cell = (text) => element("td", "", element("code", "", text));
+
+const showRows = pager("row-list", "browse/rows", ({ rows, skips }) => {
   byId("row-list").replaceChildren(table(["Key", "Value"], rows.map(({ key, value }) => element("tr", "", cell(key), cell(value)))));
   byId("row-list").hidden = !rows.length;
   if (skips) return "The next page omits further rows whose keys begin like the last one.";
@@ -206,7 +208,7 @@ const showRows = pager("row-list", "rows", ({ rows, skips }) => {
 export async function openRows() {
   const { table: select, key } = byId("row-search").elements;
   if (!select.length) {
-    const { tables = [], error } = await browse("tables");
+    const { tables = [], error } = await browse("browse/tables");
     select.replaceChildren(...tables.map((one) => new Option(`${one.name} [${one.key.join(", ")}]`, one.name)));
     if (!tables.length && !error) return showRows(null, "This service has no tables.");
     if (error && !(error.status < 500)) {
@@ -217,6 +219,18 @@ export async function openRows() {
   return showRows({ table: select.value || "unknown", key: key.value });
 }
 
+// ---- a service's failed messages ----
+
+const showFailed = pager("failed-list", "outbox/failed", ({ messages }) => {
+  byId("failed-list").replaceChildren(table(["ID", "Sent", "Key", "Handler", "Reason", "Data"], messages.map((one) => element("tr", "",
+    ...[one.id, new Date(one.sent_ms).toLocaleString(), one.key, one.handler ?? DASH, one.reason, one.data].map(cell)))));
+  byId("failed-list").hidden = !messages.length;
+  if (messages.some((one) => one.holds)) return "A failed message of an export holds up the later ones of its key.";
+  return messages.length ? "" : "No message has failed.";
+});
+
+export const openFailed = () => showFailed({});
+
 // The pattern goes too, because it may be the name of a key.
 export function forgetKeys() {
   byId("search").reset();
@@ -225,6 +239,7 @@ export function forgetKeys() {
   byId("row-search").reset();
   byId("row-search").elements.table.replaceChildren();
   showRows(null, "");
+  showFailed(null, "");
 }
 
 export function openKeys() {
@@ -236,7 +251,7 @@ byId("search").elements.db.append(...Array.from({ length: 16 }, (_, db) => new O
 byId("search").elements.type.append(...Object.keys(TONES).map((type) => new Option(type)));
 for (const select of byId("search").querySelectorAll("select")) select.addEventListener("change", openKeys);
 byId("row-search").elements.table.addEventListener("change", openRows);
-for (const [id, open] of [["search", openKeys], ["row-search", openRows]]) {
+for (const [id, open] of [["search", openKeys], ["row-search", openRows], ["failed-search", openFailed]]) {
   byId(id).addEventListener("submit", (event) => {
     event.preventDefault();
     open();

@@ -100,6 +100,14 @@ const COLUMNS = {
   "Certificates": expiry,
 };
 
+const OUTBOX_COLUMNS = {
+  "Node": COLUMNS.Node,
+  "Waiting": (node) => [count(node.messages_waiting)],
+  "Oldest": (node) => [node.messages_waiting ? age(node.message_age_seconds) : DASH],
+  "For later": (node) => [count(node.messages_later)],
+  "Failed": (node) => [count(node.messages_failed)],
+};
+
 const WORK_COLUMNS = {
   "Node": (task) => [`node ${task.node}`],
   "Work": (task) => [task.kind + (task.peer ? ` ${task.kind === "send" ? "to" : "from"} node ${task.peer}` : "")],
@@ -331,6 +339,7 @@ export function showOverview() {
   const { cluster } = state;
   showTiles(cluster);
   showTable("nodes", COLUMNS, cluster.members, nodeTone);
+  showTable("outboxes", OUTBOX_COLUMNS, allNodes(), nodeTone);
   showList("hosts", HOST_COLUMNS, cluster.data_nodes, nodeTone);
   showList("work", WORK_COLUMNS, cluster.work);
   showList("standbys", STANDBY_COLUMNS, cluster.standbys);

@@ -163,6 +163,12 @@ ROW(HANDLERS_HELD, "handlers_held", WARNING, "../library/node.md#backups",
 ROW(MESSAGES_IN_DOUBT, "messages_in_doubt", WARNING, "../library/node.md#backups",
     "Within the last day, a stale backup, a recovery or a load over existing data may have lost or "
     "repeated messages.")
+ROW(MESSAGES_BACKLOG, "messages_backlog", WARNING, "health.md#messages-of-a-service",
+    "A partition's messages take a quarter of `--outbox-bytes`, or one has waited for 15 minutes.")
+ROW(MESSAGES_DELAYED, "messages_delayed", NOTICE, "health.md#messages-of-a-service",
+    "A service's message has waited for over a minute.")
+ROW(MESSAGES_FAILED, "messages_failed", NOTICE, "health.md#messages-of-a-service",
+    "A service keeps messages that have failed permanently.")
 ROW(UNFINISHED_LOAD, "unfinished_load", NOTICE, "../library/partitions.md#backups",
     "A backup is being loaded into a service, or its load was interrupted, so its timers wait.")
 ROW(UNFINISHED_DROP, "unfinished_drop", WARNING,

@@ -12,6 +12,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "cluster/failure/detector.h"
+#include "cluster/partition/api/api_failed.h"
 #include "cluster/partition/api/api_outbox.h"
 #include "cluster/partition/api/api_shortage.h"
 #include "cluster/partition/api/api_table.h"
@@ -155,6 +156,8 @@ machine_query(void *machine, const struct replica_command *command, struct wire_
     } else if (has_kind(command->data, COMMAND_SETTLE) && adapter_has_outbox(machine)) {
         outbox_audit_all(adapter_outbox_rows(machine)); /* node/sim/census.c */
         wire_put_u8(reply, 1);
+    } else if (has_kind(command->data, COMMAND_FAILED)) {
+        partition_run_failed(machine, body_of(command->data), reply);
     }
 }
 
