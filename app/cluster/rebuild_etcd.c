@@ -126,7 +126,7 @@ read_table(void *arg, const struct checkpoint_info *info, struct checkpoint_read
         cluster_id_of_backup(pass->rows->cluster, info->cluster);
         pass->rows->time_ms = info->time_ms;
     }
-    int rc = node_snapshot_get_head(&pass->source, name, &part_count, NULL);
+    int rc = node_snapshot_get_head(&pass->source, name, &part_count, NULL, NULL);
     if (rc == 0 && (part_count > 0 || strcmp(name, SERVICE) != 0))
         return -SKEIN_EFORMAT;
     if (rc == 0)

@@ -182,8 +182,10 @@ private:
 
 } // namespace detail
 
-// Ordered rows, as a member of a machine. Key is an integer, a std::string or a std::tuple of
-// those. With partitions, a row is routed by the part of its key that has the index RoutingPart.
+// Ordered rows, as a member of a machine. Key is an integer, a std::string, or a struct of those,
+// which sorts in the order of its SKEIN_FIELDS. A std::tuple gives the same bytes, but only the
+// names of a struct let a node refuse a version in which two parts of one type have changed places.
+// With partitions, a row is routed by the part of its key that has the index RoutingPart.
 template <class Key, class Value, size_t RoutingPart = 0> class table : public detail::table_base {
 public:
     using key_type = Key;
@@ -255,6 +257,7 @@ private:
             throw std::invalid_argument("the name " + path + " is too long");
         codec::describe(out, path);
         out.add<Value>(path + ".value");
+        codec::describe_names(out, path.c_str() + std::strlen("table."));
     }
 
     // The digits of these need no writer and no parser of JSON.

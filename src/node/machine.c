@@ -6,13 +6,18 @@
 
 #include "cluster/partition/node.h"
 #include "cluster/admin/schema.h"
+#include "node/versions.h"
 #include "obs/log.h"
 #include "replica/api/activity.h"
 #include "replica/api/table_machine.h"
+#include "replica/edition.h"
 #include "replica/replica.h"
 
 #define MAGIC "SKEINND1"
+#define MAGIC_WITH_KEY_NAMES "SKEINND2"
 #define MAGIC_BYTES 8u
+/* The log edition from which every member reads the second kind of head. */
+#define KEY_NAMES_EDITION REPLICA_EDITION_TRIALS
 /* A part is itself made of parts only if its partition has had no checkpoint since a restore. */
 #define DEPTH_MAX 4u
 
@@ -26,32 +31,63 @@ is_name(const char *name, size_t count)
 
 /* ---- the head of a snapshot ---- */
 
-int
-node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
-                       uint32_t missing_slot_count)
+static int
+put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
+         uint32_t missing_slot_count, const struct wire_writer *key_names)
 {
     struct wire_writer head = {0};
-    wire_put_raw(&head, MAGIC, MAGIC_BYTES);
+    wire_put_raw(&head, key_names->count > 0 ? MAGIC_WITH_KEY_NAMES : MAGIC, MAGIC_BYTES);
     wire_put_u8(&head, (uint8_t)strlen(name));
     wire_put_raw(&head, name, strlen(name));
     /* Earlier releases read both as one count of parts, and so refuse a partial backup. */
     skein_assert(part_count <= UINT16_MAX && missing_slot_count <= UINT16_MAX);
     wire_put_u32(&head, part_count | missing_slot_count << 16);
+    if (key_names->count > 0) {
+        wire_put_u32(&head, (uint32_t)key_names->count);
+        wire_put_raw(&head, key_names->data, key_names->count);
+    }
     int rc = sink->write(sink, head.data, head.count);
     wire_writer_deinit(&head);
     return rc;
 }
 
 int
+node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
+                       uint32_t missing_slot_count)
+{
+    return put_head(sink, name, part_count, missing_slot_count, &(struct wire_writer){0});
+}
+
+static int
+get_key_names(struct replica_source *source, struct wire_writer *out)
+{
+    uint8_t length[4];
+    int rc = source->read(source, length, sizeof length);
+    if (rc < 0)
+        return rc;
+    const size_t count = wire_load(length, sizeof length);
+    if (count == 0 || count > NODE_DESCRIPTION_BYTES_MAX)
+        return -SKEIN_EFORMAT;
+    uint8_t *lines = mem_alloc(count);
+    rc = source->read(source, lines, count);
+    if (rc >= 0 && out && (out->count == 0 || !memmem(out->data, out->count, lines, count)))
+        wire_put_raw(out, lines, count);
+    mem_free(lines);
+    return rc < 0 ? rc : 0;
+}
+
+int
 node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BYTES_MAX + 1],
-                       uint32_t *out_part_count, uint32_t *out_missing_slot_count)
+                       uint32_t *out_part_count, uint32_t *out_missing_slot_count,
+                       struct wire_writer *key_names)
 {
     uint8_t head[MAGIC_BYTES + 1], parts[4];
     int rc = source->read(source, head, sizeof head);
     if (rc < 0)
         return rc;
     size_t count = head[MAGIC_BYTES];
-    if (memcmp(head, MAGIC, MAGIC_BYTES) != 0 || count > NODE_NAME_BYTES_MAX)
+    bool has_key_names = memcmp(head, MAGIC_WITH_KEY_NAMES, MAGIC_BYTES) == 0;
+    if ((!has_key_names && memcmp(head, MAGIC, MAGIC_BYTES) != 0) || count > NODE_NAME_BYTES_MAX)
         return -SKEIN_EFORMAT;
     if ((rc = source->read(source, out_name, count)) < 0 ||
         (rc = source->read(source, parts, sizeof parts)) < 0)
@@ -60,7 +96,9 @@ node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BY
     *out_part_count = (uint32_t)wire_load(parts, 2);
     if (out_missing_slot_count)
         *out_missing_slot_count = (uint32_t)wire_load(parts + 2, 2);
-    return is_name(out_name, count) ? 0 : -SKEIN_EFORMAT;
+    if (!is_name(out_name, count))
+        return -SKEIN_EFORMAT;
+    return has_key_names ? get_key_names(source, key_names) : 0;
 }
 
 /* ---- saving ---- */
@@ -70,13 +108,14 @@ node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BY
 struct saving {
     struct replica_sink base, *out;
     const char *name; /* NULL once the head is written */
+    struct wire_writer key_names;
 };
 
 static int
 write_after_head(struct replica_sink *sink, const void *data, size_t count)
 {
     struct saving *saving = BASE_CONTAINER_OF(sink, struct saving, base);
-    int rc = saving->name ? node_snapshot_put_head(saving->out, saving->name, 0, 0) : 0;
+    int rc = saving->name ? put_head(saving->out, saving->name, 0, 0, &saving->key_names) : 0;
     saving->name = NULL;
     return rc < 0 || count == 0 ? rc : saving->out->write(saving->out, data, count);
 }
@@ -90,8 +129,15 @@ instance_save(void *arg, struct replica_sink *sink)
         {write_after_head, .is_backup = sink->is_backup, .has_reader = sink->has_reader},
         sink,
         machine->name + strlen(NODE_MACHINE_PREFIX)};
+    const char *schema = instance->adapter->extras.schema;
+    if (schema &&
+        (!instance->replica || replica_edition(instance->replica).log >= KEY_NAMES_EDITION))
+        schema_put_key_names(bytes_borrow(schema, strlen(schema)), &saving.key_names);
     int rc = adapter_save(instance, &saving.base);
-    return rc < 0 ? rc : write_after_head(&saving.base, NULL, 0);
+    if (rc >= 0)
+        rc = write_after_head(&saving.base, NULL, 0);
+    wire_writer_deinit(&saving.key_names);
+    return rc;
 }
 
 /* ---- loading ---- */
@@ -130,12 +176,28 @@ load_one(struct adapted *instance, struct replica_source *source, bool *has_stat
 }
 
 static int
+load_head(const struct adapted *instance, struct replica_source *source, uint32_t *out_part_count)
+{
+    const char *schema = instance->adapter->extras.schema;
+    char name[NODE_NAME_BYTES_MAX + 1], why[SKEIN_WHY_BYTES_MAX];
+    struct wire_writer names = {0};
+    int rc = node_snapshot_get_head(source, name, out_part_count, NULL, &names);
+    if (rc == 0 && schema &&
+        !schema_reads_keys(bytes_borrow(schema, strlen(schema)),
+                           bytes_borrow(names.data, names.count), why)) {
+        obs_log(OBS_ERROR, "service", "the state has keys that this program would misread",
+                "fix=\"%s\"", why);
+        rc = -SKEIN_EFORMAT;
+    }
+    wire_writer_deinit(&names);
+    return rc;
+}
+
+static int
 load(struct adapted *instance, struct replica_source *source, unsigned depth, bool *has_state)
 {
-    char name[NODE_NAME_BYTES_MAX + 1];
     uint32_t part_count = 0;
-    int rc = depth < DEPTH_MAX ? node_snapshot_get_head(source, name, &part_count, NULL)
-                               : -SKEIN_EFORMAT;
+    int rc = depth < DEPTH_MAX ? load_head(instance, source, &part_count) : -SKEIN_EFORMAT;
     if (rc < 0 || part_count == 0)
         return rc < 0 ? rc : load_one(instance, source, has_state);
     for (uint32_t i = 0; i < part_count && rc == 0; i++) {

@@ -12,7 +12,9 @@
  *
  *   "SKEINND1" | u8 count | the service's name | u32 0 | the user's bytes, to the end
  *   "SKEINND1" | u8 count | the service's name | u16 parts | u16 slots that a partial backup lacks
- * | (u64 bytes | a snapshot) for each part
+ *              | (u64 bytes | a snapshot) for each part
+ *
+ * With "SKEINND2", u32 bytes and the lines of schema_put_key_names precede the user's bytes.
  */
 
 #define NODE_NAME_BYTES_MAX 32
@@ -46,9 +48,10 @@ uint64_t node_machine_count_bytes(struct replica *replica);
 int node_snapshot_put_head(struct replica_sink *sink, const char *name, uint32_t part_count,
                            uint32_t missing_slot_count) SKEIN_MUST_CHECK;
 /* node_snapshot_get_head - **Returns** 0; -SKEIN_EFORMAT if it is no service's; the source's error.
+ * The names of the keys' parts are appended to @key_names, unless it has them already. That and
  * @out_missing_slot_count may be NULL. */
 int node_snapshot_get_head(struct replica_source *source, char out_name[NODE_NAME_BYTES_MAX + 1],
-                           uint32_t *out_part_count,
-                           uint32_t *out_missing_slot_count) SKEIN_MUST_CHECK;
+                           uint32_t *out_part_count, uint32_t *out_missing_slot_count,
+                           struct wire_writer *key_names) SKEIN_MUST_CHECK;
 
 #endif

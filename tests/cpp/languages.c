@@ -54,9 +54,9 @@ SKEIN_WRAPPER(total, SKEIN_MEMBER(cents))
 
 struct entry {
     int32_t cents;
-    const char *account;
+    const char *account, *note;
 };
-SKEIN_STRUCT(entry, SKEIN_MEMBER(cents), SKEIN_MEMBER(account))
+SKEIN_STRUCT(entry, SKEIN_MEMBER(cents), SKEIN_MEMBER(account), SKEIN_MEMBER(note))
 
 struct amounts {
     int32_t *cents;
@@ -73,7 +73,7 @@ apply_deposit(struct skein_step *step, const struct deposit *deposit, struct tot
     totals_get(step, (struct statement){deposit->account}, total);
     total->cents += deposit->cents;
     totals_put(step, (struct statement){deposit->account}, total);
-    entries_put(step, (struct entry){deposit->cents, deposit->account},
+    entries_put(step, (struct entry){deposit->cents, deposit->account, "in"},
                 &(struct tree){.whole = total->cents, .text = deposit->account});
     skein_step_emit(step, deposit->account, SKEIN_AS(deposit, deposit));
     return total->cents < 0 ? skein_step_refuse(step, 409, "too little") : 0;
@@ -85,7 +85,7 @@ list_amounts(struct skein_step *step, const struct statement *statement, struct 
     struct tree tree;
     amounts->cents = skein_arena_alloc(step->arena, 21 * sizeof(*amounts->cents));
     for (int32_t cents = -10; cents <= 10; cents++)
-        if (entries_get(step, (struct entry){cents, statement->account}, &tree))
+        if (entries_get(step, (struct entry){cents, statement->account, "in"}, &tree))
             amounts->cents[amounts->count++] = cents;
     return 0;
 }

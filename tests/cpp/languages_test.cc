@@ -237,12 +237,18 @@ struct Statement {
     SKEIN_FIELDS(account)
 };
 
+struct Entry {
+    int32_t cents;
+    string account, note;
+    SKEIN_FIELDS(cents, account, note)
+};
+
 struct Bank : skein::machine<Deposit> {
     static constexpr const char *name = "bank";
     using commands = skein::one_of<Deposit>;
     using queries = skein::one_of<Statement>;
     skein::table<string, int64_t> totals{this, "totals"};
-    skein::table<std::tuple<int32_t, string>, Tree, 1> entries{this, "entries"};
+    skein::table<Entry, Tree, 1> entries{this, "entries"};
 
     template <class Request> static string routing_key(const Request &any) { return any.account; }
 
@@ -252,7 +258,7 @@ struct Bank : skein::machine<Deposit> {
         tree.whole = totals.get(deposit.account).value_or(0) + deposit.cents;
         tree.text = deposit.account;
         totals.put(deposit.account, tree.whole);
-        entries.put({deposit.cents, deposit.account}, tree);
+        entries.put({deposit.cents, deposit.account, "in"}, tree);
         emit(deposit.account, deposit);
         return tree.whole < 0 ? throw skein::http_error(409, "too little") : tree.whole;
     }
@@ -261,7 +267,7 @@ struct Bank : skein::machine<Deposit> {
     {
         vector<int32_t> amounts;
         for (int32_t cents = -10; cents <= 10; cents++)
-            if (entries.get({cents, statement.account}))
+            if (entries.get({cents, statement.account, "in"}))
                 amounts.push_back(cents);
         return amounts;
     }
@@ -337,8 +343,7 @@ int node_main(skein_sim *, uint32_t number, void *)
     skein_typed_setup in_c;
     if (describe_in_c(&in_c) < 0)
         return 1;
-    const string schema = in_c.extras.schema; // only C has names for the parts of keys
-    expect_same(schema.substr(0, schema.find("\npart.") + 1), in_cpp.extras.schema);
+    expect_same(in_c.extras.schema, in_cpp.extras.schema);
     string flags[] = {"--node=" + std::to_string(number), "--preset=testing", "--data=data",
                       "--partitions=2", "--allow-plaintext",
                       "--peers=1=10.0.0.1:7101,2=10.0.0.2:7101,3=10.0.0.3:7101"};

@@ -496,6 +496,46 @@ void a_snapshot_with_other_tables_is_refused(site &own)
     own.close();
 }
 
+struct Debt {
+    string from, to;
+    SKEIN_FIELDS(from, to)
+};
+
+struct Credit {
+    string from, to;
+    SKEIN_FIELDS(to, from)
+};
+
+struct Debts : first {
+    skein::table<Debt, uint32_t> owed{this, "owed"};
+
+    void apply(const Put<First> &put) { owed.put({"ann", put.row.text}, put.row.number); }
+    bool apply(const Clear &) { return owed.first("ann")->first.to == "bob"; }
+};
+
+template <class Key> struct Rekeyed : first {
+    skein::table<Key, uint32_t> owed{this, "owed"};
+};
+
+void the_parts_of_a_key_keep_their_order(site &own)
+{
+    skein::service<Rekeyed<std::tuple<string, string>>> unnamed;
+    skein::service<Debts> named;
+    skein::service<Rekeyed<Credit>> swapped;
+    EXPECT(own.open(unnamed.options, 1) == "");
+    skein::node<first>(own.node).write(Clear{});
+    EXPECT(own.open(named.options, 1) == "");
+    skein::node<Debts>(own.node).write(Put<First>{{"bob", 7}});
+    EXPECT(has(own.open(swapped.options, 1), R"(part.owed.from was "at 0" and is now "at 1")"));
+    EXPECT(has(own.open(unnamed.options, 1), "lacks part.owed.from"));
+    // As in a restored directory, only the checkpoint tells what was stored.
+    EXPECT(skein_file_unlink("a/versions", 0) == 0);
+    EXPECT(own.open(swapped.options, 1) != "");
+    EXPECT(own.open(named.options, 1) == "");
+    EXPECT(skein::node<Debts>(own.node).write(Clear{}));
+    own.close();
+}
+
 // Without the file `versions`, as after a restore, the stored field itself stops the older program.
 void an_unknown_field_halts_the_replica(site &own)
 {
@@ -752,6 +792,7 @@ struct WithRows : Queues<void> {
     static constexpr auto feed_rows = &WithRows::jobs;
     skein::table<string, skein::none> similar{this, "jobs_taken"};
     skein::table<string, Tree> trees{this, "trees"};
+    skein::table<Debt, uint32_t> owed{this, "owed"};
 
     using Queues::apply;
     optional<Job> apply(const Take &take)
@@ -797,11 +838,12 @@ void a_table_emits_its_rows(site &own)
 
 // ---- loading a backup ----
 
-// Takes one step of `skein backup load`, with one entry or none, and returns the status and reply.
+// Takes one step of `skein backup load`, and returns the status and reply. Without a key, the value
+// is the whole body.
 string load(const char *step, const string &key = "", const string &value = "")
 {
     const string url = string("http://127.0.0.1:81/api/v1/backup/") + step;
-    string body;
+    string body = key.empty() ? value : "";
     for (const string &part : {key, value})
         if (!key.empty())
             body += string{char(part.size()), char(part.size() >> 8), 0, 0} + part;
@@ -828,6 +870,8 @@ void a_load_checks_the_rows_and_ends_all_cursors(site &own)
     const string key = codec::write("jobs", {"q", 0, "a"}), row = R"({"id":"a","rank":-1})";
     string cursor;
     node.read_all(Count{}, &cursor);
+    EXPECT(has(load("check-empty", "", "part.owed.to at 0\npart.owed.from at 1\n"), "the order"));
+    EXPECT(load("check", "", "part.owed.from at 0\npart.owed.to at 1\npart.a.b at 0\n")[0] == '2');
     EXPECT(load("begin")[0] == '2');
     EXPECT(has(load("entries", codec::write("tasks", {"q", 0, "a"}), row), "misread"));
     EXPECT(has(load("entries", codec::write("timers", {"q", 0, "a"}), "{}"), "misread"));
@@ -858,6 +902,7 @@ int main(int, char **argv)
     passes(commands_are_whole_and_rows_are_ordered);
     passes(a_misreading_version_is_refused);
     passes(a_snapshot_with_other_tables_is_refused);
+    passes(the_parts_of_a_key_keep_their_order);
     passes(routes_and_messages_reach_the_machine);
     passes(sockets_carry_values);
     passes(records_follow_a_cursor);

@@ -10,6 +10,7 @@
 #define IS_NEW 1
 #include "base/assert.h"
 #include "cluster/admin/schema.h"
+#include "node/machine.h"
 #include "skein/feed.h"
 #include "skein/sim_http.h"
 #include "tests/node/sites.h"
@@ -593,7 +594,7 @@ the_schema_has_capacities_and_enumerators(void **state)
     char why[SKEIN_WHY_BYTES_MAX];
     assert_int_equal(skein_typed_init(&setup, &old_shop, NULL, why), 0);
     assert_memory_equal(setup.extras.schema, sample, strlen(sample));
-    assert_non_null(strstr(setup.extras.schema, "\npart.items.shelf at 0\npart.items.rank at 1\n"));
+    assert_null(strstr(setup.extras.schema, "\npart.items.")); /* a text and an integer */
     skein_typed_deinit(&setup);
 }
 
@@ -605,6 +606,31 @@ struct credit {
 };
 SKEIN_STRUCT(debt, SKEIN_MEMBER(from), SKEIN_MEMBER(to))
 SKEIN_STRUCT(credit, SKEIN_MEMBER(to), SKEIN_MEMBER(from))
+
+struct sample {
+    struct replica_source source;
+    struct wire_reader in;
+};
+
+static int
+read_sample(struct replica_source *source, void *data, size_t count)
+{
+    const void *from = wire_get_raw(&BASE_CONTAINER_OF(source, struct sample, source)->in, count);
+    if (from)
+        memcpy(data, from, count);
+    return from ? 0 : -SKEIN_EEOF;
+}
+
+/* The head of a stored snapshot of the table `owed`, whole or cut short. */
+static int
+read_head(size_t missing_bytes, struct wire_writer *key_names)
+{
+    static const char head[] = "SKEINND2\1a\0\0\0\0\46\0\0\0"
+                               "part.owed.from at 0\npart.owed.to at 1\n";
+    struct sample sample = {{read_sample}, wire_reader_of(head, sizeof(head) - 1 - missing_bytes)};
+    char name[NODE_NAME_BYTES_MAX + 1];
+    return node_snapshot_get_head(&sample.source, name, &(uint32_t){0}, NULL, key_names);
+}
 
 static void
 the_parts_of_a_key_keep_their_order(void **state)
@@ -624,6 +650,12 @@ the_parts_of_a_key_keep_their_order(void **state)
     assert_false(schema_reads(schemas[1], schemas[0], why));
     assert_string_equal(
         why, "part.owed.from was \"at 0\" and is now \"at 1\"; keep the order of a key's parts");
+    struct wire_writer names = {0};
+    assert_int_equal(read_head(1, &names), -SKEIN_EEOF);
+    assert_int_equal(read_head(0, &names), 0);
+    assert_true(schema_reads_keys(schemas[0], bytes_borrow(names.data, names.count), why));
+    assert_false(schema_reads_keys(schemas[1], bytes_borrow(names.data, names.count), why));
+    wire_writer_deinit(&names);
     skein_typed_deinit(&setups[0]);
     skein_typed_deinit(&setups[1]);
 }

@@ -46,7 +46,7 @@ look(void *arg, const struct checkpoint_info *info, struct checkpoint_reader *re
     if (rc < 0 && rc != -SKEIN_EEOF) {
         origin->kind = SNAPSHOT_UNREADABLE;
     } else if (node_snapshot_get_head(&source.base, name, &origin->partition_count,
-                                      &origin->missing_slot_count) == 0) {
+                                      &origin->missing_slot_count, NULL) == 0) {
         origin->kind = SNAPSHOT_SERVICE;
         snprintf(origin->machine, sizeof origin->machine, NODE_MACHINE_PREFIX "%s", name);
     } else {

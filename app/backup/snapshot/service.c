@@ -50,6 +50,7 @@ struct reading {
     uint32_t table_count;
     const struct snapshot_load *load; /* NULL while the file is only checked */
     struct wire_writer batch;
+    struct wire_writer *key_names; /* gets those of all partitions; may be NULL */
     struct manage_result result;
 };
 
@@ -132,9 +133,9 @@ read_snapshot(struct reading *reading, unsigned depth)
 {
     const struct table_stream_limits limits = {TABLE_KEY_BYTES_MAX, TABLE_VALUE_BYTES_MAX};
     uint32_t part_count = 0;
-    int rc = depth < DEPTH_MAX
-                 ? node_snapshot_get_head(&reading->source, reading->name, &part_count, NULL)
-                 : -SKEIN_EFORMAT;
+    int rc = depth < DEPTH_MAX ? node_snapshot_get_head(&reading->source, reading->name,
+                                                        &part_count, NULL, reading->key_names)
+                               : -SKEIN_EFORMAT;
     reading->table_count += part_count == 0;
     if (rc == 0 && part_count == 0)
         return table_stream_load(NULL, &limits, read_bytes, take_entry, reading);
@@ -304,7 +305,6 @@ send_all(struct reading *reading)
         rc = backup_read_state(reading->path, read_entries, reading, reading->why);
     if (rc == 0 && (rc = send_step(reading, "entries")) == 0)
         rc = send_step(reading, "end");
-    wire_writer_deinit(&reading->batch);
     if (rc == 0)
         return 0;
     snprintf(cause, sizeof cause, "%.299s",
@@ -316,28 +316,41 @@ send_all(struct reading *reading)
     return -SKEIN_EREFUSED;
 }
 
-int
-snapshot_load_entries(const struct snapshot_load *load, uint64_t *out_count, char out_why[512])
+/* The first step has the names of the keys' parts as its body, for the service to check. */
+static int
+check_load(struct reading *reading, const struct snapshot_load *load)
 {
-    struct reading reading = {.path = load->path, .progress = load->progress, .why = out_why};
     struct snapshot_load real = *load;
     real.is_dry_run = false;
-    int rc = check_file(&reading);
+    reading->key_names = &reading->batch;
+    int rc = check_file(reading);
+    reading->key_names = NULL;
     if (rc < 0)
         return rc;
     if (manage_uses_resp() || snapshot_looks_up(&real)) {
-        snprintf(out_why, 512, "this is the backup of the service \"%s\", and not of the store; %s",
-                 reading.name,
+        snprintf(reading->why, 512,
+                 "this is the backup of the service \"%s\", and not of the store; %s",
+                 reading->name,
                  manage_uses_resp()
                      ? "give that service's --http address as --connect http://HOST:PORT"
                      : "its entries may depend on each other, so load it whole, without --keep, "
                        "--match, --db, --to-db and --prefix");
         return -SKEIN_EREFUSED;
     }
+    reading->load = load;
+    if ((rc = send_step(reading, load->existing == SNAPSHOT_REPLACE ? "check" : "check-empty")) < 0)
+        snprintf(reading->why, 512, "%.480s; nothing was loaded", reading->result.why);
+    return rc;
+}
+
+int
+snapshot_load_entries(const struct snapshot_load *load, uint64_t *out_count, char out_why[512])
+{
+    struct reading reading = {.path = load->path, .progress = load->progress, .why = out_why};
+    int rc = check_load(&reading, load);
     *out_count = reading.entry_count;
-    reading.load = load;
-    if ((rc = send_step(&reading, load->existing == SNAPSHOT_REPLACE ? "check" : "check-empty")) <
-        0)
-        snprintf(out_why, 512, "%.480s; nothing was loaded", reading.result.why);
-    return rc < 0 || load->is_dry_run ? rc : send_all(&reading);
+    if (rc == 0 && !load->is_dry_run)
+        rc = send_all(&reading);
+    wire_writer_deinit(&reading.batch);
+    return rc;
 }

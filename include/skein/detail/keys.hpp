@@ -76,9 +76,21 @@ template <class T> std::string routing_key_of_part(const T &part)
     return {static_cast<const char *>(key), count};
 }
 
-// The bytes of a Key, which is one part or a std::tuple of parts.
+template <class Members> struct tuple_of;
+template <class... T> struct tuple_of<members<T...>> {
+    using type = std::tuple<T...>;
+};
+
+template <class Key, bool = has_fields<Key>> struct parts_of {
+    using type = std::conditional_t<is_tuple<Key>, Key, std::tuple<Key>>;
+};
+template <class Key> struct parts_of<Key, true> : tuple_of<members_of<Key>> {
+    static_assert(!omits_member<Key>(), "a member of this key is not among its SKEIN_FIELDS");
+};
+
+// The bytes of a Key, which is one part, or a struct or a std::tuple of parts.
 template <class Key, size_t RoutingPart> struct key_codec {
-    using parts = std::conditional_t<is_tuple<Key>, Key, std::tuple<Key>>;
+    using parts = typename parts_of<Key>::type;
     static_assert(RoutingPart == 0 || RoutingPart < std::tuple_size_v<parts>,
                   "the key has no such part");
     using indexes = std::make_index_sequence<std::tuple_size_v<parts>>;
@@ -105,25 +117,43 @@ template <class Key, size_t RoutingPart> struct key_codec {
 
     static void describe(schema &out, const std::string &table) { describe(out, table, indexes{}); }
 
+    // A key is stored without names, so two texts or two integers could change places unnoticed.
+    static void describe_names([[maybe_unused]] schema &out, [[maybe_unused]] const char *table)
+    {
+        if constexpr (has_fields<Key>)
+            if (has_similar_parts(indexes{}))
+                out.add_part_names(table, fields_of<Key>());
+    }
+
 private:
+    template <size_t Index, class K> static auto &part_at(K &key)
+    {
+        if constexpr (has_fields<Key>)
+            return *static_cast<std::tuple_element_t<Index, parts> *>(key.skein_fields().at[Index]);
+        else if constexpr (is_tuple<Key>)
+            return std::get<Index>(key);
+        else
+            return key;
+    }
+
+    template <size_t... Index> static bool has_similar_parts(std::index_sequence<Index...>)
+    {
+        const size_t count = (0 + ... + std::is_integral_v<std::tuple_element_t<Index, parts>>);
+        return count > 1 || sizeof...(Index) - count > 1;
+    }
+
     template <size_t... Index>
     static row_key whole(const char *table, [[maybe_unused]] const Key &key,
                          std::index_sequence<Index...>)
     {
-        if constexpr (is_tuple<Key>)
-            return {table, {part_of(std::get<Index>(key), Index == RoutingPart)...}};
-        else
-            return {table, {part_of(key, true)}};
+        return {table, {part_of(part_at<Index>(key), Index == RoutingPart)...}};
     }
 
     template <size_t... Index>
     static void read([[maybe_unused]] skein_bytes &rest, [[maybe_unused]] Key &key,
                      std::index_sequence<Index...>)
     {
-        if constexpr (is_tuple<Key>)
-            (read_part(rest, std::get<Index>(key)), ...);
-        else
-            read_part(rest, key);
+        (read_part(rest, part_at<Index>(key)), ...);
     }
 
     template <size_t... Index>

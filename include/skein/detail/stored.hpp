@@ -268,6 +268,12 @@ public:
                  std::to_string(part_count) + " parts, by part " + std::to_string(routing_part));
     }
 
+    void add_part_names(const std::string &table, const field_list &list)
+    {
+        for (size_t i = 0; i < list.names.size(); i++)
+            add_line("part." + table + "." + list.names[i], "at " + std::to_string(i));
+    }
+
     static std::string part_path(const std::string &table, size_t index)
     {
         return table + ".key." + std::to_string(index);

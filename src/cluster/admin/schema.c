@@ -162,28 +162,31 @@ parent_of(struct bytes path)
     return bytes_borrow(path.data, dot ? (size_t)(dot - path.data) : 0);
 }
 
+static bool
+reads_line(struct bytes own, const struct line *old, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    struct line new;
+    if (!find(own, old->path, &new)) {
+        snprintf(out_why, SKEIN_WHY_BYTES_MAX,
+                 "it lacks %.*s; run a version that has it under that name", SHOWN(old->path));
+        return false;
+    }
+    if (type_reads(new.type, old->type) && new.capacity >= old->capacity)
+        return true;
+    snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s was \"%.*s\" and is now \"%.*s\"; %s",
+             SHOWN(old->path), SHOWN(old->declared), SHOWN(new.declared),
+             names_key_part(old->path) ? "keep the order of a key's parts"
+                                       : "keep the type, and add a new name");
+    return false;
+}
+
 bool
 schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTES_MAX])
 {
     struct line old, new;
-    /* In C++ a key is a tuple, whose parts have no names. */
-    const bool names_parts = memmem(own.data, own.count, "\npart.", strlen("\npart.")) != NULL;
-    for (struct bytes rest = earlier; take_line(&rest, &old);) {
-        if (is_of_removed_query(own, old.path) || (names_key_part(old.path) && !names_parts))
-            continue;
-        if (!find(own, old.path, &new)) {
-            snprintf(out_why, SKEIN_WHY_BYTES_MAX,
-                     "it lacks %.*s; run a version that has it under that name", SHOWN(old.path));
+    for (struct bytes rest = earlier; take_line(&rest, &old);)
+        if (!is_of_removed_query(own, old.path) && !reads_line(own, &old, out_why))
             return false;
-        }
-        if (!type_reads(new.type, old.type) || new.capacity < old.capacity) {
-            snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s was \"%.*s\" and is now \"%.*s\"; %s",
-                     SHOWN(old.path), SHOWN(old.declared), SHOWN(new.declared),
-                     names_key_part(old.path) ? "keep the order of a key's parts"
-                                              : "keep the type, and add a new name");
-            return false;
-        }
-    }
     for (struct bytes rest = own; take_line(&rest, &new);) {
         if (!new.has_initializer || find(earlier, new.path, &old) ||
             !find(earlier, parent_of(new.path), &old))
@@ -198,6 +201,35 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
 }
 
 /* ---- the keys of rows ---- */
+
+void
+schema_put_key_names(struct bytes schema, struct wire_writer *out)
+{
+    const uint8_t *begin = schema.data;
+    for (struct line line; take_line(&schema, &line); begin = schema.data)
+        if (names_key_part(line.path))
+            wire_put_raw(out, begin, (size_t)(schema.data - begin));
+}
+
+static bool
+has_line_within(struct bytes schema, struct bytes parent)
+{
+    for (struct line line; take_line(&schema, &line);)
+        if (is_equal(parent_of(line.path), parent))
+            return true;
+    return false;
+}
+
+/* In a rolling upgrade, an older node gets the snapshots of a version that has added a table, or
+ * has given a tuple's parts names. */
+bool
+schema_reads_keys(struct bytes own, struct bytes key_names, char out_why[SKEIN_WHY_BYTES_MAX])
+{
+    for (struct line old; take_line(&key_names, &old);)
+        if (has_line_within(own, parent_of(old.path)) && !reads_line(own, &old, out_why))
+            return false;
+    return true;
+}
 
 static bool
 key_fits(struct bytes schema, struct bytes name, struct bytes rest)

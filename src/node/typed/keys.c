@@ -4,8 +4,8 @@
 
 #include <endian.h>
 
-static bool
-is_text(const struct skein_field *field)
+bool
+key_is_text(const struct skein_field *field)
 {
     return field->kind == SKEIN_KIND_CHARS || field->kind == SKEIN_KIND_TEXT;
 }
@@ -14,7 +14,7 @@ bool
 key_is_part(const struct skein_field *field)
 {
     bool is_integer = field->kind == SKEIN_KIND_INT || field->kind == SKEIN_KIND_UINT;
-    return (is_text(field) || is_integer) && field->count_bytes == 0 && field->flag_end == 0 &&
+    return (key_is_text(field) || is_integer) && field->count_bytes == 0 && field->flag_end == 0 &&
            field->unit_ns == 0;
 }
 
@@ -43,7 +43,7 @@ key_part_of(const struct skein_field *field, const void *value, struct skein_key
 {
     const char *item = (const char *)value + field->offset;
     *out_part = (struct skein_key_part){0};
-    if (is_text(field))
+    if (key_is_text(field))
         return (out_part->text = field_text(field, item, &out_part->bytes)) != NULL;
     out_part->number = field_load(item, field->item_bytes, field->kind == SKEIN_KIND_INT);
     out_part->is_negative = field->kind == SKEIN_KIND_INT && out_part->number >> 63;
@@ -101,7 +101,7 @@ key_read_row(struct skein_bytes row_key, const struct skein_type *type, void *ou
          field++) {
         struct skein_key_part part, again;
         char *item = (char *)out_value + field->offset;
-        if (!skein_key_next(&parts, &part, NULL) || is_text(field) != (part.text != NULL))
+        if (!skein_key_next(&parts, &part, NULL) || key_is_text(field) != (part.text != NULL))
             return -SKEIN_EINVALID;
         if (part.text) {
             int rc = scalar_read(field, item, part.text, part.bytes, arena);

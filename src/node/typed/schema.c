@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Checks a machine, and writes its schema for cluster/admin/schema.c. The lines are in the order of
- * skein/detail/callbacks.hpp, and are followed by those that only C has.
+ * skein/detail/callbacks.hpp.
  */
 #include "node/typed/typed.h"
 
@@ -219,6 +219,21 @@ add_handlers(struct schema *schema, const char *root, bool of_commands, bool of_
     }
 }
 
+/* A key is stored without names, so two texts or two integers could change places unnoticed. */
+static void
+add_part_names(struct schema *schema, const struct skein_typed_table *table)
+{
+    const struct skein_type *key = table->key();
+    size_t text_count = 0;
+    for (size_t i = 0; i < key->count; i++)
+        text_count += key_is_text(&key->fields[i]);
+    for (size_t i = 0; (text_count > 1 || key->count - text_count > 1) && i < key->count; i++) {
+        enter_root(schema, "part", table->name);
+        enter(schema, schema->path.count, field_name(&key->fields[i]));
+        add_line(schema, false, "at %zu", i);
+    }
+}
+
 static void
 add_table(struct schema *schema, const struct skein_typed_table *table)
 {
@@ -241,6 +256,7 @@ add_table(struct schema *schema, const struct skein_typed_table *table)
     }
     enter(schema, table_bytes, "value");
     add_struct(schema, table->value(), false, NULL);
+    add_part_names(schema, table);
 }
 
 static void
@@ -260,20 +276,6 @@ add_tables(struct schema *schema)
         add_table(schema, tables[count]);
     }
     require(schema, has_rows, "add the `feed_rows` to the machine's `tables`");
-}
-
-/* A key is stored without names, so two parts of one type could change places unnoticed. */
-static void
-add_part_names(struct schema *schema)
-{
-    for (const struct skein_typed_table *const *at = schema->machine->tables; at && *at; at++) {
-        const struct skein_type *key = (*at)->key();
-        for (size_t i = 0; i < key->count; i++) {
-            enter_root(schema, "part", (*at)->name);
-            enter(schema, schema->path.count, field_name(&key->fields[i]));
-            add_line(schema, false, "at %zu", i);
-        }
-    }
 }
 
 int
@@ -301,7 +303,6 @@ typed_describe(const struct skein_typed_machine *machine, struct wire_writer *ou
         add_struct(&schema, machine->record(), false, NULL);
     if (machine->feed_rows)
         add_line(&schema, false, "rows of %.100s", machine->feed_rows->name);
-    add_part_names(&schema);
     wire_put_u8(out, 0);
     wire_writer_deinit(&schema.path);
     return out_why[0] ? -SKEIN_EINVALID : 0;

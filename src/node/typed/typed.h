@@ -44,6 +44,8 @@ struct skein_node *caller_node(const struct skein_caller *caller);
 
 /* ---- keys.c ---- */
 
+bool key_is_text(const struct skein_field *field);
+
 /* key_is_part - whether @field can be a part of a key. */
 bool key_is_part(const struct skein_field *field);
 

@@ -160,6 +160,21 @@ record_doubt(struct admin_call *call, const struct partition_entries *load)
                        admin_record_doubt(call, OUTBOX_DOUBT_STALE_BACKUP));
 }
 
+/* The body of a check has no entries, but the names of the parts of the backup's keys. */
+static bool
+check_key_names(struct admin_call *call, struct partition_entries *load)
+{
+    const char *schema = load->adapter->extras.schema;
+    char why[SKEIN_WHY_BYTES_MAX];
+    if (load->step > PARTITION_LOAD_CHECK)
+        return true;
+    load->entries = (struct bytes){0};
+    if (!schema || schema_reads_keys(bytes_borrow(schema, strlen(schema)), call->value, why))
+        return true;
+    admin_fail(call, 409, "refused", "this program would misread the backup: %.340s", why);
+    return false;
+}
+
 void
 admin_load_entries(struct admin_call *call)
 {
@@ -179,7 +194,7 @@ admin_load_entries(struct admin_call *call)
             call, 409, "refused",
             "the backup is of the service \"%s\", but this cluster runs \"%s\"; correct --connect",
             service, load.adapter->user.name);
-    else if (check_rows(call, &load) && record_doubt(call, &load))
+    else if (check_key_names(call, &load) && check_rows(call, &load) && record_doubt(call, &load))
         report_load(call,
                     partition_load_entries(call->subject.partitions, &load,
                                            call->admin->options.timeout_ns),
