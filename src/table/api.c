@@ -21,6 +21,7 @@
 #include "table/lmdb/lmdb_table.h"
 #include "table/memtable.h"
 #include "table/overlay.h"
+#include "table/undo_put.h"
 
 /* NOLINTBEGIN(misc-redundant-expression) */
 _Static_assert(SKEIN_TABLE_KEY_BYTES_MAX == TABLE_KEY_BYTES_MAX, "one limit");
@@ -178,13 +179,13 @@ is_already(struct skein_table *table, struct bytes key, const struct skein_bytes
 }
 
 /* Lets the guard record a change that is about to be made. @value is NULL for a removal. */
-static int
+static inline __attribute__((always_inline)) void
 note_change(struct skein_table *table, struct bytes key, const struct skein_bytes *value,
             bool was_hidden)
 {
     struct table_guard *guard = table->guard;
     if (!guard)
-        return 0;
+        return;
     if (guard->changes)
         list_change(table, key, value, was_hidden);
     if (guard->compares && !guard->has_changed)
@@ -193,9 +194,13 @@ note_change(struct skein_table *table, struct bytes key, const struct skein_byte
         const struct bytes inner = value ? bytes_of_public(*value) : (struct bytes){0};
         guard->before_change(guard->observer, &key, value ? &inner : NULL);
     }
-    if (!guard->undo)
-        return 0;
-    return note_failure(table, table_undo_note_row(guard->undo, table->inner, key, was_hidden));
+}
+
+static int
+note_undo(struct skein_table *table, struct bytes key, bool was_hidden)
+{
+    struct table_undo *undo = table->guard ? table->guard->undo : NULL;
+    return undo ? note_failure(table, table_undo_note_row(undo, table->inner, key, was_hidden)) : 0;
 }
 
 void
@@ -305,8 +310,6 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || table_is_reserved(table, key, key_bytes))
         return -SKEIN_ENOTFOUND;
     struct table_guard *guard = guard_of(table);
-    if (guard && guard->undo && !table->origin)
-        table_undo_forget_read(guard->undo);
     int rc = table->origin ? ops->snapshot_get(table->snapshot, key, key_bytes, &value)
                            : ops->get(table->inner, key, key_bytes, &value);
     if (rc == 0 && table_hides(table, key, key_bytes)) {
@@ -321,7 +324,8 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     }
     if (rc < 0 && rc != -SKEIN_ENOTFOUND)
         return note_failure(table, rc);
-    if (guard && guard->undo && !table->origin)
+    /* A table in memory shows the undo log a row when it puts it. */
+    if (guard && guard->undo && !table->origin && ops->disk)
         table_undo_note_read(guard->undo, key, key_bytes, rc == 0 ? &value : NULL);
     if (rc == 0)
         *out_value = bytes_to_public(value);
@@ -344,20 +348,9 @@ skein_table_read(struct skein_table *table, const void *key, size_t key_bytes, v
     return rc;
 }
 
-int
-skein_table_write(struct skein_table *table, const void *key, size_t key_bytes, const void *data,
-                  size_t count)
+static inline __attribute__((always_inline)) int
+put(struct skein_table *table, const void *key, size_t key_bytes, struct skein_bytes value)
 {
-    OBJECT_CHECK(table);
-    return skein_table_put(table, key, key_bytes, skein_bytes_static(data, count));
-}
-
-int
-skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
-                struct skein_bytes value)
-{
-    OBJECT_CHECK(table);
-    TABLE_CHECK_CURRENT(table);
     if (key_bytes > SKEIN_TABLE_KEY_BYTES_MAX || value.count > SKEIN_TABLE_VALUE_BYTES_MAX)
         return refuse(table, -SKEIN_ETOOBIG, "a key has at most 64 KiB, and a value 512 MiB");
     const struct bytes row = bytes_borrow(key ? key : "", key_bytes);
@@ -370,15 +363,39 @@ skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
         table->guard->has_skipped_write = true;
         return 0;
     }
-    if (rc < 0 || (rc = ask_mask(table, row)) < 0 ||
-        (rc = note_change(table, row, &value, was_hidden)) < 0)
+    if (rc < 0 || (rc = ask_mask(table, row)) < 0)
         return rc;
+    note_change(table, row, &value, was_hidden);
     table->version++;
     struct table *inner = table->inner;
-    if (inner->ops->put == memtable_put)
-        return note_failure(table,
-                            memtable_put_shared(inner, key, key_bytes, bytes_of_public(value)));
-    return note_failure(table, inner->ops->put(inner, key, key_bytes, bytes_of_public(value)));
+    const struct bytes own = bytes_of_public(value);
+    const bool is_in_memory = inner->ops->put == memtable_put;
+    struct table_undo *undo = table->guard ? table->guard->undo : NULL;
+    if (undo && is_in_memory && !was_hidden && own.count <= RECORD_INLINE_MAX)
+        return note_failure(table, table_undo_put(undo, inner, row.data, key_bytes, &own));
+    if ((rc = note_undo(table, row, was_hidden)) < 0)
+        return rc;
+    if (is_in_memory)
+        return note_failure(table, memtable_put_shared(inner, key, key_bytes, own));
+    return note_failure(table, inner->ops->put(inner, key, key_bytes, own));
+}
+
+int
+skein_table_write(struct skein_table *table, const void *key, size_t key_bytes, const void *data,
+                  size_t count)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    return put(table, key, key_bytes, (struct skein_bytes){.data = data, .count = count});
+}
+
+int
+skein_table_put(struct skein_table *table, const void *key, size_t key_bytes,
+                struct skein_bytes value)
+{
+    OBJECT_CHECK(table);
+    TABLE_CHECK_CURRENT(table);
+    return put(table, key, key_bytes, value);
 }
 
 int
@@ -394,7 +411,8 @@ skein_table_remove(struct skein_table *table, const void *key, size_t key_bytes)
         return rc;
     if (table_hides(table, key, key_bytes))
         return -SKEIN_ENOTFOUND;
-    if ((rc = note_change(table, row, NULL, false)) < 0)
+    note_change(table, row, NULL, false);
+    if ((rc = note_undo(table, row, false)) < 0)
         return rc;
     table->version++;
     return note_failure(table, table->inner->ops->remove(table->inner, key, key_bytes));

@@ -143,6 +143,13 @@ memtable_is_page(const struct memtable *table, const uint8_t *key, size_t key_by
  * it. */
 struct node *memtable_own(struct memtable *table, struct node **slot);
 int memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value);
+/* memtable_put_watched - like memtable_put, but first show the row's record, or NULL, to @watcher,
+ * which then needs no lookup of its own. It must not use the table. */
+struct memtable_watcher {
+    void (*before_put)(struct memtable_watcher *watcher, const struct record *old);
+};
+int memtable_put_watched(struct table *base, const void *key, size_t key_bytes,
+                         const struct bytes *value, struct memtable_watcher *watcher);
 /* memtable_put_shared - like memtable_put, but reference a large value even where memtable_put
  * would copy it into the table's heap. Later calls of this function move the value into the heap,
  * once the row holds the only reference to it. */

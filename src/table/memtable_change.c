@@ -308,20 +308,20 @@ borrow(struct memtable *table, const void *key, size_t key_bytes, struct bytes v
     return record;
 }
 
-int
-memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value)
+static inline __attribute__((always_inline)) int
+put(struct memtable *table, const void *key, size_t key_bytes, struct bytes value,
+    struct memtable_watcher *watcher)
 {
-    struct memtable *table = memtable_of(base);
     struct memtable_place place;
     skein_assert(key_bytes <= TABLE_KEY_BYTES_MAX);
     skein_assert(value.count <= TABLE_VALUE_BYTES_MAX);
-    if (table->offered && is_above_all(table, key, key_bytes))
-        return memtable_append(base, key, key_bytes, value);
     memtable_reclaim_step(table);
     table->version++;
     struct record *page = owned_page(table, key, key_bytes);
     struct record *old = page ? page : find_owned(table, key, key_bytes, &place);
     size_t old_bytes = old ? key_bytes + record_value_bytes(old) : 0;
+    if (watcher)
+        watcher->before_put(watcher, old);
     if (!old || !record_overwrite(&table->slabs, old, value)) {
         struct record *record = record_new(&table->slabs, key, key_bytes, value);
         if (!record)
@@ -334,6 +334,22 @@ memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes
     }
     table->data_bytes += key_bytes + value.count - old_bytes;
     return 0;
+}
+
+int
+memtable_put(struct table *base, const void *key, size_t key_bytes, struct bytes value)
+{
+    struct memtable *table = memtable_of(base);
+    if (table->offered && is_above_all(table, key, key_bytes))
+        return memtable_append(base, key, key_bytes, value);
+    return put(table, key, key_bytes, value, NULL);
+}
+
+int
+memtable_put_watched(struct table *base, const void *key, size_t key_bytes,
+                     const struct bytes *value, struct memtable_watcher *watcher)
+{
+    return put(memtable_of(base), key, key_bytes, *value, watcher);
 }
 
 /* Checks the next value in table->shared, in round-robin order. If its row holds the only remaining

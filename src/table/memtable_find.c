@@ -8,6 +8,7 @@
  */
 #include "base/wire.h"
 #include "table/memtable.h"
+#include "table/node_search.h"
 
 #define PAGE_BYTES 896u /* the bytes to prefetch; most collection pages are shorter */
 #define SHORTCUT_COUNT_MIN 64u
@@ -119,21 +120,22 @@ follow_previous(struct memtable *table, const void *key, size_t key_bytes,
     return true;
 }
 
+/* Descends from the root, and leaves the path in @hint. */
 static __attribute__((noinline)) struct record *
 search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
-       struct memtable_place *out_place)
+       struct memtable_place *out_place, struct memtable_hint *hint)
 {
     if (memtable_is_page(table, key, key_bytes) && table->hints &&
         follow_previous(table, key, key_bytes, out_place))
         return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
-    struct memtable_hint taken = {0};
+    const struct node_key wanted = node_key_of(key, key_bytes);
     struct node **slot = &table->root, *node = *slot;
     uint32_t refs = node->refs;
     size_t depth = 0;
     for (; !node->is_leaf; depth++) {
-        size_t at = node_child_index(node, key, key_bytes);
+        size_t at = node_child_of(node, &wanted);
         if (depth < HINT_DEPTH_MAX)
-            taken.at[depth] = (uint8_t)at;
+            hint->at[depth] = (uint8_t)at;
         slot = &node_children(node)[at];
         node = *slot;
         /* Prefetch the whole node. A leaf's header, heads and records would otherwise be three
@@ -145,19 +147,31 @@ search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
     }
     out_place->leaf = slot;
     out_place->is_owned = refs == 1;
-    out_place->at = node_search_heads(node, key, key_bytes, &out_place->found);
-    if (out_place->found) {
-        const struct record *record = node_records(node)[out_place->at];
-        if (is_page)
-            prefetch_page(record);
-        if (!has_key(record, key, key_bytes))
-            out_place->at = node_search(node, 0, key, key_bytes, &out_place->found);
+    bool found;
+    size_t at = node_search_heads(node, 0, &wanted, &found);
+    struct record *record = found ? node_records(node)[at] : NULL;
+    if (found && is_page)
+        prefetch_page(record);
+    if (found && !has_key(record, key, key_bytes)) {
+        at = node_search(node, 0, key, key_bytes, &out_place->found);
+        record = out_place->found ? node_records(node)[at] : NULL;
     }
-    if (depth < HINT_DEPTH_MAX) {
-        taken.at[depth] = out_place->found ? (uint8_t)out_place->at : HINT_ABSENT;
-        memtable_suggest(table, key, key_bytes, taken);
-    }
-    return out_place->found ? node_records(node)[out_place->at] : NULL;
+    out_place->at = at;
+    out_place->found = record != NULL;
+    if (depth < HINT_DEPTH_MAX)
+        hint->at[depth] = record ? (uint8_t)at : HINT_ABSENT;
+    if (!table->hints) /* it may have grown large enough for them */
+        memtable_suggest(table, key, key_bytes, *hint);
+    return record;
+}
+
+static __attribute__((noinline)) struct record *
+follow_or_search(struct memtable *table, const void *key, size_t key_bytes, bool is_page,
+                 struct memtable_place *out_place, struct memtable_hint *hint)
+{
+    if (follow(table, hint, key, key_bytes, is_page, out_place))
+        return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
+    return search(table, key, key_bytes, is_page, out_place, hint);
 }
 
 struct record *
@@ -166,9 +180,10 @@ memtable_find(struct memtable *table, const void *key, size_t key_bytes, bool is
 {
     uint16_t tag;
     struct memtable_hint *hint = hint_of(table, key, key_bytes, 0, &tag);
-    if (hint->tag == tag && follow(table, hint, key, key_bytes, is_page, out_place))
-        return out_place->found ? node_records(*out_place->leaf)[out_place->at] : NULL;
-    return search(table, key, key_bytes, is_page, out_place);
+    if (hint->tag == tag)
+        return follow_or_search(table, key, key_bytes, is_page, out_place, hint);
+    hint->tag = tag;
+    return search(table, key, key_bytes, is_page, out_place, hint);
 }
 
 /*

@@ -6,6 +6,7 @@
  */
 #include "base/amount.h"
 #include "table/memtable.h"
+#include "table/node_search.h"
 
 #define AHEAD_COUNT 3u
 /* The most bytes to prefetch of each value, which covers one page of a collection. */
@@ -15,17 +16,20 @@ static void
 prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
 {
     const struct node *nodes[MEMTABLE_TOGETHER_MAX];
+    struct node_key wanted[MEMTABLE_TOGETHER_MAX];
     struct memtable_hint paths[MEMTABLE_TOGETHER_MAX] = {0};
     size_t at[MEMTABLE_TOGETHER_MAX];
     bool equal[MEMTABLE_TOGETHER_MAX];
     size_t depth = 0;
     skein_assert(count > 0);
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; i < count; i++) {
         nodes[i] = table->root;
+        wanted[i] = node_key_of(keys[i].data, keys[i].count);
+    }
     /* Testing the first node is enough, because all leaves are equally deep. */
     for (; !nodes[0]->is_leaf; depth++) {
         for (size_t i = 0; i < count; i++) {
-            at[i] = node_child_index(nodes[i], keys[i].data, keys[i].count);
+            at[i] = node_child_of(nodes[i], &wanted[i]);
             __builtin_prefetch(&node_children(nodes[i])[at[i]]);
         }
         for (size_t i = 0; i < count; i++) {
@@ -39,7 +43,7 @@ prefetch_some(struct memtable *table, const struct bytes *keys, size_t count)
         /* Prefetch a later leaf again, because the processor drops some prefetches of a burst. */
         if (i + AHEAD_COUNT < count)
             node_prefetch(nodes[i + AHEAD_COUNT]);
-        at[i] = node_search_heads(nodes[i], keys[i].data, keys[i].count, &equal[i]);
+        at[i] = node_search_heads(nodes[i], 0, &wanted[i], &equal[i]);
         if (equal[i])
             __builtin_prefetch(node_records(nodes[i]) + at[i]);
         else

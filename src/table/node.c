@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "table/node.h"
 
-#include "base/wire.h"
-
-#define INLINE static inline __attribute__((always_inline))
+#include "table/node_search.h"
 
 static size_t
 node_bytes(bool is_leaf, size_t capacity)
@@ -41,41 +39,6 @@ node_copy(struct heap *heap, const struct node *node, size_t count)
     if (!node->is_leaf)
         mem_copy(node_children(copy), node_children(node), node->count * sizeof(struct node *));
     return copy;
-}
-
-/* The eight bytes from @at on as a big-endian number, padded with zeros. */
-INLINE uint64_t
-word_at(const uint8_t *key, size_t key_bytes, size_t at)
-{
-    if (__builtin_expect(at + 8 <= key_bytes, 1))
-        return __builtin_bswap64(wire_load(key + at, 8));
-    if (at >= key_bytes)
-        return 0;
-    if (key_bytes >= 8)
-        return __builtin_bswap64(wire_load(key + key_bytes - 8, 8)) << 8 * (at + 8 - key_bytes);
-    uint64_t word = 0;
-    for (size_t i = at; i < key_bytes; i++)
-        word |= (uint64_t)key[i] << (56 - 8 * (i - at));
-    return word;
-}
-
-INLINE uint32_t
-head_of(const uint8_t *key, size_t key_bytes, size_t prefix_bytes)
-{
-    return (uint32_t)(word_at(key, key_bytes, prefix_bytes) >> 32);
-}
-
-/* The order of @key, padded with zeros, and the node's prefix. */
-INLINE int
-compare_prefix(const struct node *node, const uint8_t *key, size_t key_bytes)
-{
-    for (size_t at = 0; at < node->prefix_bytes; at += 8) {
-        uint64_t own = node->prefix[at / 8], word = word_at(key, key_bytes, at);
-        size_t left = node->prefix_bytes - at;
-        if ((own ^ word) >> (left < 8 ? 64 - 8 * left : 0))
-            return word < own ? -1 : 1;
-    }
-    return 0;
 }
 
 static int
@@ -125,74 +88,31 @@ search_equal_heads(const struct node *node, size_t low, const uint8_t *key, size
     return low;
 }
 
-/* The number of the @count heads that are below @head. A binary search whose steps are constants
- * after the first, and have no branch, which would be guessed wrong every other time. */
-INLINE size_t
-count_below(const uint32_t *heads, size_t count, uint32_t head)
-{
-    size_t step = (size_t)1 << (31 - __builtin_clz((unsigned)count));
-    size_t at = (count - step) & -(size_t)(heads[step - 1] < head);
-    if (step >= 64)
-        at += (size_t)(heads[at + 31] < head) * 32;
-    if (step >= 32)
-        at += (size_t)(heads[at + 15] < head) * 16;
-    if (step >= 16)
-        at += (size_t)(heads[at + 7] < head) * 8;
-    if (step >= 8)
-        at += (size_t)(heads[at + 3] < head) * 4;
-    if (step >= 4)
-        at += (size_t)(heads[at + 1] < head) * 2;
-    if (step >= 2)
-        at += heads[at] < head;
-    return at + (heads[at] < head);
-}
-
-INLINE size_t
-search_heads(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
-             bool *out_equal)
-{
-    *out_equal = false;
-    if (node->count <= first)
-        return first;
-    int order = compare_prefix(node, key, key_bytes);
-    if (order)
-        return order < 0 ? first : node->count;
-    uint32_t head = head_of(key, key_bytes, node->prefix_bytes);
-    size_t at = first + count_below(node->heads + first, node->count - first, head);
-    *out_equal = at < node->count && node->heads[at] == head;
-    return at;
-}
-
-size_t
-node_search_heads(const struct node *leaf, const uint8_t *key, size_t key_bytes, bool *out_equal)
-{
-    return search_heads(leaf, 0, key, key_bytes, out_equal);
-}
-
 size_t
 node_search(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
             bool *out_found)
 {
+    const struct node_key wanted = node_key_of(key, key_bytes);
     bool equal;
-    size_t at = search_heads(node, first, key, key_bytes, &equal);
+    size_t at = node_search_heads(node, first, &wanted, &equal);
     *out_found = false;
     return equal ? search_equal_heads(node, at, key, key_bytes, out_found) : at;
 }
 
-static __attribute__((noinline)) size_t
-child_among_equal_heads(const struct node *node, size_t at, const uint8_t *key, size_t key_bytes)
+__attribute__((noinline)) size_t
+node_child_among_equal_heads(const struct node *branch, size_t at, const uint8_t *key,
+                             size_t key_bytes)
 {
     bool found = false;
-    at = search_equal_heads(node, at, key, key_bytes, &found);
+    at = search_equal_heads(branch, at, key, key_bytes, &found);
     return found ? at : at - 1;
 }
 
 size_t
 node_child_index(const struct node *node, const uint8_t *key, size_t key_bytes)
 {
-    bool equal;
-    size_t at = search_heads(node, 1, key, key_bytes, &equal);
-    return equal ? child_among_equal_heads(node, at, key, key_bytes) : at - 1;
+    const struct node_key wanted = node_key_of(key, key_bytes);
+    return node_child_of(node, &wanted);
 }
 
 static void
@@ -201,7 +121,8 @@ set_heads(struct node *node)
     for (size_t i = 0; i < node->count; i++) {
         const struct record *record = node_records(node)[i];
         node->heads[i] =
-            record ? head_of(record_key(record), record_key_bytes(record), node->prefix_bytes) : 0;
+            record ? node_head_of(record_key(record), record_key_bytes(record), node->prefix_bytes)
+                   : 0;
     }
 }
 
@@ -211,7 +132,7 @@ set_prefix(struct node *node, const struct record *record, size_t count)
 {
     node->prefix_bytes = (uint8_t)(count < NODE_PREFIX_MAX ? count : NODE_PREFIX_MAX);
     for (size_t i = 0; i < BASE_COUNT_OF(node->prefix); i++)
-        node->prefix[i] = word_at(record_key(record), record_key_bytes(record), 8 * i);
+        node->prefix[i] = node_word_at(record_key(record), record_key_bytes(record), 8 * i);
 }
 
 void
@@ -219,21 +140,22 @@ node_insert(struct node *node, size_t at, struct record *record, struct node *ch
 {
     const uint8_t *key = record_key(record);
     size_t key_bytes = record_key_bytes(record), behind = node->count - at;
+    const struct node_key added = node_key_of(key, key_bytes);
     struct record **records = node_records(node);
     skein_assert(node->count < node->capacity);
     skein_assert(at <= node->count);
     /* A prefix only shrinks until the node is split, so it begins as long as it can be. */
     if (node->count == (node->is_leaf ? 0 : 1)) {
         set_prefix(node, record, key_bytes);
-    } else if (compare_prefix(node, key, key_bytes) != 0) {
+    } else if (node_compare_prefix(node, &added) != 0) {
         do
             node->prefix_bytes--;
-        while (compare_prefix(node, key, key_bytes) != 0);
+        while (node_compare_prefix(node, &added) != 0);
         set_heads(node);
     }
     memmove(node->heads + at + 1, node->heads + at, behind * sizeof(node->heads[0]));
     memmove(records + at + 1, records + at, behind * sizeof(struct record *));
-    node->heads[at] = head_of(key, key_bytes, node->prefix_bytes);
+    node->heads[at] = node_head_of(key, key_bytes, node->prefix_bytes);
     records[at] = record;
     if (!node->is_leaf) {
         struct node **children = node_children(node);

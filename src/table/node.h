@@ -79,11 +79,6 @@ struct node *node_copy(struct heap *heap, const struct node *node, size_t count)
  * whether that key equals @key. */
 size_t node_search(const struct node *node, size_t first, const uint8_t *key, size_t key_bytes,
                    bool *out_found);
-/* node_search_heads - like node_search in a leaf, but compare only the heads, without reading any
- * record. @out_equal says whether the head at the result equals the key's head, in which case the
- * full key there may still be below @key. */
-size_t node_search_heads(const struct node *leaf, const uint8_t *key, size_t key_bytes,
-                         bool *out_equal);
 /* node_child_index - the child of a branch in which @key lies. */
 size_t node_child_index(const struct node *node, const uint8_t *key, size_t key_bytes);
 /* node_insert - insert @record, and in a branch @child, at position @at. The node must have space,

@@ -4,20 +4,24 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/hash/crc32c.h"
+#include "base/copy.h"
 #include "base/mem.h"
 #include "skein/error.h"
+#include "table/memtable.h"
+#include "table/undo_put.h"
 
 /* A log that one large command has grown beyond these sizes is not kept for the next command. */
 #define KEPT_STEP_COUNT_MAX 1024u
 #define KEPT_KEY_BYTES_MAX ((size_t)128 << 10)
 #define UNINDEXED_BYTES_MAX ((size_t)1 << 20)
 #define PROBE_COUNT_MAX 64u
+/* A packed record has no buffer that the log could share, so values of its size are copied. */
+#define COPIED_BYTES_MAX RECORD_UNPACKED_BYTES
 
 struct undo_step {
     struct table_snapshot *cleared; /* all rows before a clear; NULL for a change of one row */
     size_t key_at, key_bytes;       /* in table_undo.keys */
-    struct bytes value;
+    struct bytes value;             /* only its count is set if it follows the key */
     bool was_present;
 };
 
@@ -25,6 +29,14 @@ static const void *
 key_of(const struct table_undo *undo, const struct undo_step *step)
 {
     return step->key_bytes ? undo->keys.data + step->key_at : (const void *)"";
+}
+
+static struct bytes
+value_of(const struct table_undo *undo, const struct undo_step *step)
+{
+    if (step->value.data || step->value.count == 0)
+        return step->value;
+    return bytes_borrow(undo->keys.data + step->key_at + step->key_bytes, step->value.count);
 }
 
 static inline void
@@ -38,23 +50,22 @@ forget_read(struct table_undo *undo)
 }
 
 void
-table_undo_forget_read(struct table_undo *undo)
-{
-    forget_read(undo);
-}
-
-void
 table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
                      const struct bytes *value)
 {
     forget_read(undo);
     mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
-    undo->steps[undo->count] =
-        (struct undo_step){.key_at = undo->keys.count,
-                           .key_bytes = key_bytes,
-                           .value = value ? bytes_ref(*value) : (struct bytes){0},
-                           .was_present = value != NULL};
-    wire_put_raw(&undo->keys, key, key_bytes);
+    struct undo_step *step = &undo->steps[undo->count];
+    *step = (struct undo_step){
+        .key_at = undo->keys.count, .key_bytes = key_bytes, .was_present = value != NULL};
+    if (key_bytes > 0)
+        mem_copy(wire_put_space(&undo->keys, key_bytes), key, key_bytes);
+    if (value && value->count > COPIED_BYTES_MAX) {
+        step->value = bytes_ref(*value);
+    } else if (value && value->count > 0) {
+        step->value.count = value->count;
+        mem_copy(wire_put_space(&undo->keys, value->count), value->data, value->count);
+    }
     undo->has_read = true;
 }
 
@@ -81,37 +92,61 @@ held_bytes(const struct undo_step *step)
  * only gets another step.
  */
 
-/* **Returns** the slot that has @key, or the free one for it, or NULL. */
-static uint64_t *
-find_slot(const struct table_undo *undo, struct bytes key, uint32_t *out_tag)
+static inline uint64_t
+hash_of(const uint8_t *key, size_t bytes)
+{
+    const uint64_t odd = UINT64_C(0x9e3779b97f4a7c15);
+    uint64_t hash = bytes, last = 0;
+    for (size_t at = 0; at + 8 < bytes; at += 8)
+        hash = __builtin_bswap64((hash ^ wire_load(key + at, 8)) * odd);
+    if (bytes >= 8)
+        last = wire_load(key + bytes - 8, 8);
+    for (size_t at = 0; bytes < 8 && at < bytes; at++)
+        last = last << 8 | key[at];
+    return __builtin_bswap64((hash ^ last) * odd) * odd;
+}
+
+static inline uint32_t
+tag_of(uint64_t hash, size_t key_bytes)
 {
     _Static_assert(TABLE_KEY_BYTES_MAX + 1 < 1 << 17, "the length fits");
-    const uint32_t hash = crc32c(0, key.data, key.count);
-    *out_tag = (hash * 0x9e3779b1u >> 17 << 17) | (uint32_t)(key.count + 1);
+    return (uint32_t)hash >> 17 << 17 | (uint32_t)(key_bytes + 1);
+}
+
+static inline uint64_t *
+slot_at(const struct table_undo *undo, uint64_t hash, size_t probe)
+{
+    return &undo->slots[((hash >> 32) + probe) & (undo->slot_count - 1)];
+}
+
+/* **Returns** the slot that has @key, or the free one for it, or NULL. */
+static inline uint64_t *
+find_slot(const struct table_undo *undo, const uint8_t *key, size_t key_bytes, uint64_t hash)
+{
     for (size_t i = 0; i < PROBE_COUNT_MAX; i++) {
-        uint64_t *slot = &undo->slots[(hash + i) & (undo->slot_count - 1)];
+        uint64_t *slot = slot_at(undo, hash, i);
         if (*slot == 0 ||
-            ((uint32_t)*slot == *out_tag &&
-             (key.count == 0 || memcmp(undo->keys.data + (*slot >> 32), key.data, key.count) == 0)))
+            ((uint32_t)*slot == tag_of(hash, key_bytes) &&
+             (key_bytes == 0 || memcmp(undo->keys.data + (*slot >> 32), key, key_bytes) == 0)))
             return slot;
     }
     return NULL;
 }
 
-static bool
-has_row(const struct table_undo *undo, struct bytes key)
+static inline bool
+has_row(const struct table_undo *undo, const uint8_t *key, size_t key_bytes, uint64_t hash)
 {
-    const uint64_t *slot = find_slot(undo, key, &(uint32_t){0});
+    const uint64_t *slot = find_slot(undo, key, key_bytes, hash);
     return slot && *slot != 0;
 }
 
 static void
 enter_step(struct table_undo *undo, const struct undo_step *step)
 {
-    uint32_t tag;
-    uint64_t *slot = find_slot(undo, bytes_borrow(key_of(undo, step), step->key_bytes), &tag);
+    const uint64_t hash = hash_of(key_of(undo, step), step->key_bytes);
+    uint64_t *slot = find_slot(undo, key_of(undo, step), step->key_bytes, hash);
     if (slot && step->key_at <= UINT32_MAX)
-        *slot = (uint64_t)step->key_at << 32 | tag;
+        *slot = (uint64_t)step->key_at << 32 | tag_of(hash, step->key_bytes);
 }
 
 static __attribute__((noinline)) void
@@ -127,22 +162,10 @@ index_rows(struct table_undo *undo)
             enter_step(undo, step);
 }
 
-int
-table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
+/* Makes the row that was read last a step. */
+static inline void
+keep_read(struct table_undo *undo)
 {
-    if (undo->slots && has_row(undo, key)) {
-        forget_read(undo);
-        return 0;
-    }
-    if (!was_read_last(undo, key)) {
-        struct bytes value = {0};
-        forget_read(undo);
-        int rc = is_hidden ? -SKEIN_ENOTFOUND : table->ops->get(table, key.data, key.count, &value);
-        if (rc < 0 && rc != -SKEIN_ENOTFOUND)
-            return rc;
-        table_undo_note_read(undo, key.data, key.count, rc == 0 ? &value : NULL);
-        bytes_unref(&value);
-    }
     undo->has_read = false;
     const struct undo_step *step = &undo->steps[undo->count++];
     undo->bytes += held_bytes(step);
@@ -150,7 +173,69 @@ table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes k
         index_rows(undo);
     else if (undo->slots)
         enter_step(undo, step);
+}
+
+int
+table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
+{
+    if (undo->slots && has_row(undo, key.data, key.count, hash_of(key.data, key.count))) {
+        forget_read(undo);
+        return 0;
+    }
+    if (!was_read_last(undo, key)) {
+        struct bytes value = {0};
+        int rc = is_hidden ? -SKEIN_ENOTFOUND : table->ops->get(table, key.data, key.count, &value);
+        if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+            return rc;
+        table_undo_note_read(undo, key.data, key.count, rc == 0 ? &value : NULL);
+        bytes_unref(&value);
+    }
+    keep_read(undo);
     return 0;
+}
+
+struct undone_put {
+    struct memtable_watcher watcher;
+    struct table_undo *undo;
+    const uint8_t *key;
+    size_t key_bytes;
+    uint64_t hash; /* if the log has slots */
+};
+
+static __attribute__((noinline)) void
+note_record(const struct undone_put *put, const struct record *old)
+{
+    uint8_t unpacked[RECORD_UNPACKED_BYTES];
+    struct bytes value = {0};
+    if (old && record_is_packed(old))
+        value = bytes_borrow(unpacked, record_unpack(old, unpacked));
+    else if (old)
+        value = record_large_value(old);
+    table_undo_note_read(put->undo, put->key, put->key_bytes, old ? &value : NULL);
+    keep_read(put->undo);
+}
+
+static void
+before_put(struct memtable_watcher *watcher, const struct record *old)
+{
+    const struct undone_put *put = BASE_CONTAINER_OF(watcher, struct undone_put, watcher);
+    if (!put->undo->slots || !has_row(put->undo, put->key, put->key_bytes, put->hash))
+        note_record(put, old);
+}
+
+int
+table_undo_put(struct table_undo *undo, struct table *table, const void *key, size_t key_bytes,
+               const struct bytes *value)
+{
+    struct undone_put put = {{before_put}, undo, key, key_bytes};
+    skein_assert(table->ops->put == memtable_put);
+    forget_read(undo);
+    /* The slot's cache miss then overlaps with the descent. */
+    if (undo->slots) {
+        put.hash = hash_of(key, key_bytes);
+        __builtin_prefetch(slot_at(undo, put.hash, 0));
+    }
+    return memtable_put_watched(table, key, key_bytes, value, &put.watcher);
 }
 
 void
@@ -182,7 +267,7 @@ revert_step(const struct table_undo *undo, struct table *table, const struct und
     if (step->cleared)
         rc = restore_all(table, step->cleared);
     else if (step->was_present)
-        rc = table->ops->put(table, key, step->key_bytes, step->value);
+        rc = table->ops->put(table, key, step->key_bytes, value_of(undo, step));
     else
         rc = table->ops->remove(table, key, step->key_bytes);
     return rc == -SKEIN_ENOTFOUND ? 0 : rc;
@@ -203,7 +288,8 @@ table_undo_forget(struct table_undo *undo, struct table *table)
 {
     forget_read(undo);
     for (size_t i = 0; i < undo->count; i++) {
-        bytes_unref(&undo->steps[i].value);
+        if (undo->steps[i].value.buf)
+            bytes_unref(&undo->steps[i].value);
         if (undo->steps[i].cleared)
             table->ops->snapshot_release(undo->steps[i].cleared);
     }

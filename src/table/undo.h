@@ -13,7 +13,7 @@
 struct table_undo {
     struct undo_step *steps;
     size_t count, capacity;
-    struct wire_writer keys;
+    struct wire_writer keys; /* each is followed by its value, if that is short */
     /* steps[count] is the row that was read last, and its key follows the others. */
     bool has_read;
     size_t bytes;    /* that the steps hold */
@@ -29,9 +29,6 @@ int table_undo_note_row(struct table_undo *undo, struct table *table, struct byt
  * lookup of table_undo_note_row if the same row changes next. */
 void table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
                           const struct bytes *value);
-/* table_undo_forget_read - release that value before the next lookup, which can then reuse its
- * buffer. */
-void table_undo_forget_read(struct table_undo *undo);
 /* table_undo_note_clear - call this before the table is cleared. */
 void table_undo_note_clear(struct table_undo *undo, struct table *table);
 

@@ -11,7 +11,7 @@
 
 #include "table/changes.h"
 #include "table/memtable.h"
-#include "table/undo.h"
+#include "table/undo_put.h"
 
 #define ROW_COUNT 7u
 #define STEP_COUNT 1000u
@@ -124,8 +124,13 @@ a_large_log_restores_every_row(void **state)
         assert_int_equal(table->ops->put(table, &key, 4, bytes_borrow(&key, 4)), 0);
     for (uint32_t step = 0; step < 3 * KEY_COUNT; step++) {
         const uint32_t key = step * 7919 % KEY_COUNT;
+        const struct bytes new = bytes_borrow("new", 3);
+        if (step % 7 < 4) {
+            assert_int_equal(table_undo_put(&undo, table, &key, 4, &new), 0);
+            continue;
+        }
         assert_int_equal(table_undo_note_row(&undo, table, bytes_borrow(&key, 4), false), 0);
-        assert_int_equal(table->ops->put(table, &key, 4, bytes_borrow("new", 3)), 0);
+        assert_int_equal(table->ops->put(table, &key, 4, new), 0);
     }
     assert_true(undo.count < KEY_COUNT + KEY_COUNT / 100);
     assert_int_equal(table_undo_revert(&undo, table), 0);
@@ -140,10 +145,39 @@ a_large_log_restores_every_row(void **state)
     table->ops->close(table);
 }
 
+/* Depending on its size, a value is packed, copied into the log or shared with it, and the put
+ * overwrites it in place or replaces it. */
+static void
+values_of_every_size_are_restored(void **state)
+{
+    static uint8_t key[300], old[700], new[700];
+    struct table *table;
+    struct table_undo undo = {0};
+    struct bytes value;
+    memset(old + 8, 'o', sizeof old - 8); /* a packed record omits the zeros before these */
+    memset(new, 'n', sizeof new);
+    assert_int_equal(table_memtable_open(&table), 0);
+    for (size_t key_bytes = 0; key_bytes <= sizeof key; key_bytes += 100) {
+        for (size_t count = 0; count < sizeof old; count++) {
+            const struct bytes same_size = bytes_borrow(new, count), other = bytes_borrow(new, 9);
+            assert_int_equal(table->ops->put(table, key, key_bytes, bytes_borrow(old, count)), 0);
+            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &same_size), 0);
+            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &other), 0);
+            assert_int_equal(table_undo_revert(&undo, table), 0);
+            assert_int_equal(table->ops->get(table, key, key_bytes, &value), 0);
+            assert_true(value.count == count && memcmp(value.data, old, count) == 0);
+            bytes_unref(&value);
+        }
+    }
+    table_undo_deinit(&undo);
+    table->ops->close(table);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(repeated_changes_are_condensed),
-                                       cmocka_unit_test(a_large_log_restores_every_row)};
+                                       cmocka_unit_test(a_large_log_restores_every_row),
+                                       cmocka_unit_test(values_of_every_size_are_restored)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

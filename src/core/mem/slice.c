@@ -85,9 +85,12 @@ skein_bytes_ref(struct skein_bytes bytes)
 void
 skein_bytes_unref(struct skein_bytes *bytes)
 {
-    struct bytes view = bytes_of_public(*bytes);
+    struct skein_bytes_buf *buf = bytes->buf;
     *bytes = (struct skein_bytes){0};
-    bytes_unref(&view);
+    if (buf && buf->refs > 1)
+        buf->refs--;
+    else if (buf)
+        bytes_unref(&(struct bytes){.buf = buf});
 }
 
 struct skein_bytes
