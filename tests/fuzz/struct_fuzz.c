@@ -64,6 +64,11 @@ try_quickly(const char *text, size_t count)
     skein_assert(bytes == 0 ||
                  skein_bytes_equal(skein_bytes_static(out, bytes),
                                    general_text(&general, SKEIN_ENCODING_STORED, &arena)));
+    char json[1000];
+    bytes = type_write_json_quickly(SKEIN_AS(box, &general), json, sizeof(json));
+    skein_assert(bytes == 0 ||
+                 skein_bytes_equal(skein_bytes_static(json, bytes),
+                                   general_text(&general, SKEIN_ENCODING_JSON, &arena)));
 }
 
 int

@@ -347,6 +347,71 @@ the_quick_ways_are_taken_and_agree(void **state)
     assert_true(read_count > 400);
 }
 
+struct line {
+    char name[20];
+    uint32_t count, scratch;
+    uint64_t total;
+    enum colour colour;
+    bool has_limit;
+    uint32_t limit;
+    int16_t sizes[2];
+    uint8_t size_count;
+};
+SKEIN_STRUCT(line, SKEIN_MEMBER(total), SKEIN_MEMBER(name), SKEIN_NOT_STORED(scratch),
+             SKEIN_MEMBER(count), SKEIN_MEMBER_OF(colour, colour),
+             SKEIN_MEMBER(limit, SKEIN_IF(has_limit)), SKEIN_ARRAY(sizes, size_count))
+
+/* With any capacity, a quick writer gives the general one's text or nothing, and stays in bounds.
+ */
+static void
+check_quick_writer(const struct line *line, enum skein_encoding encoding)
+{
+    const char *text = written(SKEIN_AS(line, line), encoding);
+    size_t bytes = 0;
+    for (size_t capacity = 65; capacity < 250; capacity++) {
+        char *out = malloc(capacity);
+        bytes = encoding == STORED ? type_write_quickly(SKEIN_AS(line, line), out, capacity)
+                                   : type_write_json_quickly(SKEIN_AS(line, line), out, capacity);
+        assert_true(bytes == 0 || (bytes == strlen(text) && memcmp(out, text, bytes) == 0));
+        free(out);
+    }
+    assert_true(bytes > 0);
+}
+
+static void
+the_common_shapes_agree(void **state)
+{
+    static const char *const names[] = {"", "a", "exactly-nineteen-19"};
+    static const char *const wrong[] = {"{\"count\":4294967296}",
+                                        "{\"count\":-1}",
+                                        "{\"count\":01}",
+                                        "{\"total\":}",
+                                        "{\"colour\":\"re\"}",
+                                        "{\"colour\":\"redd\"}",
+                                        "{\"name\":\"exactly-twenty-bytes\"}"};
+    struct line line, again;
+    for (uint64_t seed = 1; seed <= 300; seed++) {
+        prng_init(&prng, seed);
+        line = (struct line){.scratch = 1, .limit = 7, .sizes = {-1, 0}};
+        strcpy(line.name, PICK(names));
+        line.count = (uint32_t)any_number();
+        line.total = any_number() % UINT64_C(1000000000000000000);
+        line.colour = prng_chance(&prng, 1, 2) ? COLOUR_RED : COLOUR_BLUE;
+        line.has_limit = prng_chance(&prng, 1, 2);
+        line.size_count = (uint8_t)prng_below(&prng, 3);
+        check_quick_writer(&line, SKEIN_ENCODING_JSON);
+        check_quick_writer(&line, STORED);
+        const char *text = written(SKEIN_AS(line, &line), STORED);
+        assert_true(type_read_quickly(SKEIN_AS(line, &again), text, strlen(text), NULL));
+        assert_string_equal(written(SKEIN_AS(line, &again), STORED), text);
+        skein_arena_deinit(&arena);
+    }
+    for (size_t i = 0; i < BASE_COUNT_OF(wrong); i++)
+        assert_false(type_read_quickly(SKEIN_AS(line, &again), wrong[i], strlen(wrong[i]), NULL));
+    memset(line.name, 'x', sizeof(line.name));
+    assert_int_equal(type_write_quickly(SKEIN_AS(line, &line), (char[400]){0}, 400), 0);
+}
+
 static void
 damaged_text_does_no_harm(void **state)
 {
@@ -409,6 +474,7 @@ main(void)
         cmocka_unit_test(each_encoding_has_its_form),
         cmocka_unit_test(random_values_come_back),
         cmocka_unit_test(the_quick_ways_are_taken_and_agree),
+        cmocka_unit_test(the_common_shapes_agree),
         cmocka_unit_test(damaged_text_does_no_harm),
     };
     return cmocka_run_group_tests(tests, NULL, free_arena);

@@ -14,15 +14,27 @@
 static inline size_t
 decimal_put(char *out, uint64_t value)
 {
-    char digits[DECIMAL_BYTES_MAX];
-    size_t at = DECIMAL_BYTES_MAX, count;
-    do {
-        digits[--at] = (char)('0' + value % 10);
-        value /= 10;
-    } while (value);
-    count = DECIMAL_BYTES_MAX - at;
-    for (size_t i = 0; i < count; i++)
-        out[i] = digits[at + i];
+    static const char pairs[] = "00010203040506070809101112131415161718192021222324"
+                                "25262728293031323334353637383940414243444546474849"
+                                "50515253545556575859606162636465666768697071727374"
+                                "75767778798081828384858687888990919293949596979899";
+    size_t count = 1;
+    for (uint64_t rest = value;; rest /= 10000, count += 4) {
+        if (rest < 100) {
+            count += rest >= 10;
+            break;
+        }
+        if (rest < 10000) {
+            count += 2 + (rest >= 1000);
+            break;
+        }
+    }
+    for (char *at = out + count; value >= 100; value /= 100)
+        __builtin_memcpy(at -= 2, pairs + 2 * (value % 100), 2);
+    if (value >= 10)
+        __builtin_memcpy(out, pairs + 2 * value, 2);
+    else
+        out[0] = (char)('0' + value);
     return count;
 }
 

@@ -4,12 +4,14 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 #include <string.h>
 #include <cmocka.h>
 
 #include "base/assert.h"
 #include "base/prng.h"
 #include "base/text/base64.h"
+#include "base/text/decimal.h"
 #include "base/text/escape.h"
 #include "base/text/host_port.h"
 #include "base/text/url.h"
@@ -202,12 +204,33 @@ hosts_and_ports(void **state)
     assert_false(host_port_copy_host("[::1]:80", text, 3));
 }
 
+static void
+check_decimal(uint64_t value)
+{
+    char text[DECIMAL_BYTES_MAX + 1] = "", expected[DECIMAL_BYTES_MAX + 1];
+    size_t count = (size_t)snprintf(expected, sizeof(expected), "%llu", (unsigned long long)value);
+    assert_int_equal(decimal_put(text, value), count);
+    assert_string_equal(text, expected);
+}
+
+static void
+decimals(void **state)
+{
+    for (uint64_t value = 0; value < 11000; value++)
+        check_decimal(value);
+    for (uint64_t power = 1; power <= UINT64_MAX / 10; power *= 10) {
+        check_decimal(power * 10 - 1);
+        check_decimal(power * 10);
+    }
+    check_decimal(UINT64_MAX);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(base64),         cmocka_unit_test(long_base64), cmocka_unit_test(utf8),
-        cmocka_unit_test(utf8_in_blocks), cmocka_unit_test(escapes),     cmocka_unit_test(urls),
-        cmocka_unit_test(hosts_and_ports)};
+        cmocka_unit_test(base64),          cmocka_unit_test(long_base64), cmocka_unit_test(utf8),
+        cmocka_unit_test(utf8_in_blocks),  cmocka_unit_test(escapes),     cmocka_unit_test(urls),
+        cmocka_unit_test(hosts_and_ports), cmocka_unit_test(decimals)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

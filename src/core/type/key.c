@@ -15,51 +15,26 @@
 
 #include <endian.h>
 
-#include "base/copy.h"
 #include "base/mem.h"
 
-#define LOWER_CASE 0x20
-#define NUMBER_BYTES 8
-
-static const uint8_t text_end[] = {0, 1};
-
-static size_t
-part_bytes(const struct skein_key_part *part)
+/* **Returns** the length of the text @part, which is written only if that is at most @capacity. */
+static __attribute__((noinline)) size_t
+write_text(const struct skein_key_part *part, uint8_t *out, size_t capacity)
 {
-    if (!part->text)
-        return 1 + NUMBER_BYTES;
-    size_t count = 1 + part->bytes + sizeof(text_end);
+    size_t count = key_part_bytes(part);
     const char *end = part->text + part->bytes;
     for (const char *at = part->text; (at = memchr(at, 0, (size_t)(end - at))); at++)
         count++;
+    if (count > capacity)
+        return count;
+    key_store_part(out, part);
+    if (count == key_part_bytes(part))
+        return count;
+    for (const char *at = part->text; at < end; at++)
+        if ((*++out = (uint8_t)*at) == 0)
+            *++out = 255;
+    memcpy(out + 1, KEY_TEXT_END, 2);
     return count;
-}
-
-static inline void
-store_part(uint8_t *out, size_t count, const struct skein_key_part *part)
-{
-    const uint8_t letter = part->text ? 's' : part->is_negative ? 'n' : 'p';
-    *out++ = part->routes ? letter ^ LOWER_CASE : letter;
-    if (!part->text) {
-        memcpy(out, &(uint64_t){htobe64(part->number)}, NUMBER_BYTES);
-        return;
-    }
-    if (count == 1 + part->bytes + sizeof(text_end)) {
-        mem_copy(out, part->text, part->bytes);
-        out += part->bytes;
-    } else {
-        for (size_t i = 0; i < part->bytes; i++)
-            if ((*out++ = (uint8_t)part->text[i]) == 0)
-                *out++ = 255;
-    }
-    memcpy(out, text_end, sizeof(text_end));
-}
-
-void
-key_put_part(struct wire_writer *out, const struct skein_key_part *part)
-{
-    size_t count = 1 + (part->text ? part->bytes + sizeof(text_end) : NUMBER_BYTES);
-    store_part(wire_put_space(out, count), count, part);
 }
 
 size_t
@@ -68,12 +43,17 @@ skein_key_write(const char *table, const struct skein_key_part *parts, size_t co
 {
     size_t total = strlen(table) + 1;
     if (total <= capacity)
-        memcpy(out, table, total);
-    for (size_t i = 0; i < count; i++) {
-        size_t bytes = part_bytes(&parts[i]);
-        if (total + bytes <= capacity)
-            store_part((uint8_t *)out + total, bytes, &parts[i]);
-        total += bytes;
+        mem_copy(out, table, total);
+    for (const struct skein_key_part *part = parts; count > 0; part++, count--) {
+        if (part->text && total < capacity) {
+            total += write_text(part, (uint8_t *)out + total, capacity - total);
+        } else if (part->text) {
+            total += write_text(part, NULL, 0);
+        } else {
+            if (total + key_part_bytes(part) <= capacity)
+                key_store_part((uint8_t *)out + total, part);
+            total += key_part_bytes(part);
+        }
     }
     return total;
 }
@@ -91,7 +71,7 @@ skein_key_parts(struct skein_bytes row_key)
 static const uint8_t *
 find_text_end(const uint8_t *at, const uint8_t *end)
 {
-    while ((at = memchr(at, 0, (size_t)(end - at))) && at + 1 < end && at[1] != text_end[1])
+    while ((at = memchr(at, 0, (size_t)(end - at))) && at + 1 < end && at[1] != KEY_TEXT_END[1])
         at++;
     return at && at + 1 < end ? at : NULL;
 }
@@ -101,7 +81,7 @@ skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char 
 {
     if (parts->count == 0)
         return false;
-    const uint8_t letter = parts->data[0] | LOWER_CASE, *begin = parts->data + 1, *end;
+    const uint8_t letter = parts->data[0] | KEY_LOWER_CASE, *begin = parts->data + 1, *end;
     *out_part = (struct skein_key_part){.routes = letter != parts->data[0]};
     if (letter == 's') {
         if (!(end = find_text_end(begin, parts->data + parts->count)))
@@ -110,12 +90,12 @@ skein_key_next(struct skein_bytes *parts, struct skein_key_part *out_part, char 
         out_part->bytes = out_text ? 0 : (size_t)(end - begin);
         for (const uint8_t *at = begin; out_text && at < end; at += *at ? 1 : 2)
             out_text[out_part->bytes++] = (char)*at;
-        end += sizeof(text_end);
-    } else if ((letter == 'n' || letter == 'p') && parts->count > NUMBER_BYTES) {
-        memcpy(&out_part->number, begin, NUMBER_BYTES);
+        end += sizeof(KEY_TEXT_END) - 1;
+    } else if ((letter == 'n' || letter == 'p') && parts->count > KEY_NUMBER_BYTES) {
+        memcpy(&out_part->number, begin, KEY_NUMBER_BYTES);
         out_part->number = be64toh(out_part->number);
         out_part->is_negative = letter == 'n';
-        end = begin + NUMBER_BYTES;
+        end = begin + KEY_NUMBER_BYTES;
     } else {
         return false;
     }
@@ -141,7 +121,8 @@ skein_json_key(struct skein_json *json, const char *key, struct skein_bytes row_
     mem_free(text);
 }
 
-size_t
+/* This judges every row that a command writes. */
+__attribute__((flatten)) size_t
 skein_key_of_row(const void *row_key, size_t count, const void **out_key)
 {
     struct skein_bytes parts = skein_key_parts((struct skein_bytes){NULL, row_key, count});
@@ -149,8 +130,8 @@ skein_key_of_row(const void *row_key, size_t count, const void **out_key)
         if (!part.routes)
             continue;
         if (!part.text) {
-            *out_key = parts.data - NUMBER_BYTES;
-            return NUMBER_BYTES;
+            *out_key = parts.data - KEY_NUMBER_BYTES;
+            return KEY_NUMBER_BYTES;
         }
         *out_key = part.text;
         return part.bytes > 0 ? part.bytes : 1;

@@ -134,6 +134,16 @@ omits_member(const struct skein_type *type)
     return omits;
 }
 
+static enum type_shape
+shape_of(const struct skein_field *field)
+{
+    if (field->count_bytes > 0 || field->flag_end > 0 || field->unit_ns > 0)
+        return TYPE_OTHER;
+    if (field->kind == SKEIN_KIND_UINT && field->item_bytes >= 4)
+        return field->item_bytes == 4 ? TYPE_UINT32 : TYPE_UINT64;
+    return field->kind == SKEIN_KIND_CHARS ? TYPE_CHARS : TYPE_OTHER;
+}
+
 static void
 sort_fields(const struct skein_type *type)
 {
@@ -150,7 +160,9 @@ sort_fields(const struct skein_type *type)
         size_t bytes = (size_t)snprintf(key->text, sizeof(key->text), "\"%s\":", name);
         bool is_usable = bytes < sizeof(key->text) && type->fields[i].kind != SKEIN_KIND_NONE;
         key->bytes = is_usable ? (uint8_t)bytes : 0;
+        key->shape = is_usable ? shape_of(&type->fields[i]) : TYPE_OTHER;
         key->index = (uint8_t)i;
+        type_keys(type)[i].rank = (uint8_t)rank;
     }
 }
 

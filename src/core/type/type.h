@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/copy.h"
 #include "base/usage.h"
 #include "base/wire.h"
 #include "skein/struct.h"
@@ -42,11 +43,16 @@ type_check(const struct skein_type *type)
     return __atomic_load_n(type->cache, __ATOMIC_RELAXED);
 }
 
+/* The commonest kinds of single, mandatory fields, for which quick.c has code of their own. */
+enum type_shape { TYPE_OTHER, TYPE_UINT32, TYPE_UINT64, TYPE_CHARS };
+
 /* The cache of a type has the flags above, and then one of these for each field. */
 struct type_key {
     uint8_t index; /* of the field */
     uint8_t bytes; /* of the text; 0 if it is too long, or the field is not stored */
-    char text[30]; /* the name in quotes, and a colon */
+    uint8_t shape; /* TYPE_OTHER if there is no text */
+    uint8_t rank;  /* in the nth of these, where the key of the nth field is */
+    char text[28]; /* the name in quotes, and a colon */
 };
 
 /* type_keys - those of the checked @type, sorted by name. */
@@ -224,10 +230,43 @@ bool type_read_quickly(const struct skein_type *type, void *out_value, const cha
 size_t type_write_quickly(const struct skein_type *type, const void *value, char *out,
                           size_t capacity) SKEIN_MUST_CHECK;
 
+/* type_write_json_quickly - the same for SKEIN_ENCODING_JSON. */
+size_t type_write_json_quickly(const struct skein_type *type, const void *value, char *out,
+                               size_t capacity) SKEIN_MUST_CHECK;
+
 /* ---- key.c ---- */
 
+#define KEY_LOWER_CASE 0x20
+#define KEY_NUMBER_BYTES 8
+#define KEY_TEXT_END "\0\1"
+
+/* key_part_bytes - the length of @part, unless its text has a 0. */
+static inline size_t
+key_part_bytes(const struct skein_key_part *part)
+{
+    return 1 + (part->text ? part->bytes + 2 : KEY_NUMBER_BYTES);
+}
+
+/* key_store_part - write those bytes. */
+static inline __attribute__((always_inline)) void
+key_store_part(uint8_t *out, const struct skein_key_part *part)
+{
+    const uint8_t letter = part->text ? 's' : part->is_negative ? 'n' : 'p';
+    out[0] = part->routes ? letter ^ KEY_LOWER_CASE : letter;
+    if (part->text) {
+        mem_copy(out + 1, part->text, part->bytes);
+        memcpy(out + 1 + part->bytes, KEY_TEXT_END, 2);
+    } else {
+        wire_store(out + 1, __builtin_bswap64(part->number), KEY_NUMBER_BYTES);
+    }
+}
+
 /* key_put_part - append @part, whose text has no 0. */
-void key_put_part(struct wire_writer *out, const struct skein_key_part *part);
+static inline void
+key_put_part(struct wire_writer *out, const struct skein_key_part *part)
+{
+    key_store_part(wire_put_space(out, key_part_bytes(part)), part);
+}
 
 /* ---- arena.c ---- */
 

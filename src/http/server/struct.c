@@ -64,9 +64,12 @@ skein_http_reply_struct(struct skein_http_exchange *x, int status, const struct 
 {
     OBJECT_CHECK(x);
     TYPE_REQUIRE_STRUCT(type, value);
+    char buffer[2 * SKEIN_WHY_BYTES_MAX], *why = buffer;
+    size_t bytes = type_write_json_quickly(type, value, buffer, sizeof(buffer));
+    if (bytes > 0)
+        return skein_http_reply(x, status, "application/json", buffer, bytes);
     struct skein_arena arena = skein_http_arena(x);
     struct skein_bytes text;
-    char why[SKEIN_WHY_BYTES_MAX];
     int rc = skein_struct_write(type, value, SKEIN_ENCODING_JSON, &arena, &text, why);
     /* The handler has done its work, so the status must neither blame the client nor invite a
      * retry. */

@@ -18,27 +18,34 @@ key_is_part(const struct skein_field *field)
            field->unit_ns == 0;
 }
 
+static const struct skein_field *
+find_routing_field(const struct skein_typed_machine *machine, const struct skein_type *type)
+{
+    const char *wanted = machine->routed_by;
+    /* The linker usually merges equal literals. */
+    for (const struct skein_field *field = type->fields;
+         wanted && field < type->fields + type->count; field++)
+        if (field_name(field) == wanted || strcmp(field_name(field), wanted) == 0)
+            return field;
+    return NULL;
+}
+
 const struct skein_field *
 key_routing_field(const struct skein_typed_machine *machine, const struct skein_type *type)
 {
-    /* The linker usually merges equal literals. */
-    for (size_t i = 0; machine->routed_by && i < type->count; i++) {
-        const char *name = field_name(&type->fields[i]);
-        if (name == machine->routed_by || strcmp(name, machine->routed_by) == 0)
-            return key_is_part(&type->fields[i]) ? &type->fields[i] : NULL;
-    }
-    return NULL;
+    const struct skein_field *field = find_routing_field(machine, type);
+    return field && key_is_part(field) ? field : NULL;
 }
 
 size_t
 key_routing_part(const struct skein_typed_machine *machine, const struct skein_type *type)
 {
-    const struct skein_field *field = key_routing_field(machine, type);
+    const struct skein_field *field = find_routing_field(machine, type);
     return field ? (size_t)(field - type->fields) : 0;
 }
 
 /* **Returns** false if a char array lacks its NUL. */
-static bool
+static inline __attribute__((always_inline)) bool
 key_part_of(const struct skein_field *field, const void *value, struct skein_key_part *out_part)
 {
     const char *item = (const char *)value + field->offset;
@@ -78,14 +85,15 @@ key_put_parts(struct wire_writer *out, const struct skein_type *type, const void
     return true;
 }
 
-bool
+__attribute__((flatten)) bool
 key_put_row(struct wire_writer *out, const struct skein_typed_machine *machine,
             const struct skein_typed_table *table, const void *key, size_t count)
 {
     const struct skein_type *type = table->key();
     if (count > type->count && count != SIZE_MAX)
         usage_fail("SKEIN_TABLE", "the key of %s has only %u parts", table->name, type->count);
-    wire_put_raw(out, table->name, strlen(table->name) + 1);
+    const size_t name_bytes = strlen(table->name) + 1;
+    mem_copy(wire_put_space(out, name_bytes), table->name, name_bytes);
     return key_put_parts(out, type, key, count == SIZE_MAX ? type->count : count,
                          key_routing_part(machine, type));
 }
