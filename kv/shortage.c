@@ -69,9 +69,7 @@ group_count(const struct kv_shortage *shortage)
 static const struct partition_map *
 map_of(const struct kv_shortage *shortage)
 {
-    struct partition_shard *partitions =
-        shortage->shards ? shortage->shards->of[0]->partitions : NULL;
-    return partitions ? partition_shard_map(partitions) : NULL;
+    return shortage->shards ? partition_shard_map(shortage->shards->of[0]->partitions) : NULL;
 }
 
 /* ---- limits ---- */
@@ -202,12 +200,7 @@ tell_peers(struct kv_shortage *shortage, uint8_t reasons)
     struct shortage_report own = {reasons, shortage->memory.reported_bytes};
     if (map)
         own = kv_holders_limit(map, shortage->options->node, own);
-    bool has_changed = shortage_publish(shortage->reports, own);
-    if (has_changed && shortage->replica)
-        replica_offer_shortage(shortage->replica);
-    if (map)
-        partition_offer_shortage(shortage->shards->of[0]->partitions, PARTITION_NODE_NO_DATA,
-                                 has_changed);
+    shortage_publish(shortage->reports, own);
 }
 
 static void

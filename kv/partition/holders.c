@@ -39,8 +39,7 @@ struct owners {
 static struct owners
 owners_of(const struct kv_shards *shards, struct kv_slots slots)
 {
-    struct partition_shard *partitions = kv_shard_here(shards)->partitions;
-    const struct partition_map *map = partitions ? partition_shard_map(partitions) : NULL;
+    const struct partition_map *map = partition_shard_map(kv_shard_here(shards)->partitions);
     skein_assert(!kv_slots_is_empty(slots));
     if (!map)
         return (struct owners){.include_root = true};

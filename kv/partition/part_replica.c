@@ -25,7 +25,7 @@ struct kv_slots
 kv_part_replica_slots(const struct kv_part_replica *part_replica)
 {
     const struct kv_shard *shard = part_replica->shard;
-    struct partition_map *map = shard->partitions ? partition_shard_map(shard->partitions) : NULL;
+    struct partition_map *map = partition_shard_map(shard->partitions);
     uint32_t generation = fence_generation(part_replica->replica);
     if (!map)
         return part_replica->is_home && generation == 0 ? part_replica->first_slots : KV_SLOTS_NONE;
@@ -275,8 +275,7 @@ add_surplus(struct kv_surplus *surplus, const struct kv_part_replica *part_repli
 static uint32_t
 partition_count_of(const struct kv_shard *shard)
 {
-    const struct partition_map *map =
-        shard->partitions ? partition_shard_map(shard->partitions) : NULL;
+    const struct partition_map *map = partition_shard_map(shard->partitions);
     return map ? map->count : 0;
 }
 
@@ -368,7 +367,7 @@ kv_part_replicas_survey(struct kv_shards *shards, struct kv_survey *survey)
     struct partition_shard *partitions = shards->of[0]->partitions;
     survey->stats = (struct kv_machine_stats){0};
     survey->surplus = (struct kv_surplus){.partition_count = partition_count_of(shards->of[0])};
-    if (partitions && partition_shard_map(partitions))
+    if (partition_shard_map(partitions))
         partition_on_all(survey_shard, &(struct visit){shards, survey});
 }
 

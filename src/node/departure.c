@@ -124,7 +124,8 @@ node_departure_start(struct node_departure *departure, struct replica *root,
     if (rc < 0)
         return rc;
     departure->root = root;
-    peer_serve(replica_link_of(root)->node, PEER_DEPARTURE, on_message, departure, NULL);
+    peer_serve(replica_link_of(root)->node, PEER_DEPARTURE, on_message, departure,
+               &departure->scope);
     replica_ask_before_removal(root, may_remove, departure);
     return 0;
 }

@@ -177,8 +177,7 @@ skein_node_exchange_room(struct skein_node *node, uint64_t room_bytes)
         room_bytes = disk_bytes;
     struct reports *reports = reports_of(replica_link_of(root));
     const struct shortage_report own = {shortage_published(reports).reasons, room_bytes};
-    if (shortage_publish(reports, own))
-        replica_offer_shortage(root);
+    shortage_publish(reports, own);
     return amount_min(shortage_least_room(reports, replica_is_live_voter, root), disk_bytes);
 }
 

@@ -466,16 +466,6 @@ note_edition(void *highest, struct replica *replica)
         *(uint16_t *)highest = larger(*(uint16_t *)highest, replica_edition(replica).machine);
 }
 
-static void
-visit_replicas(struct skein_node *node, void (*visit)(void *arg, struct replica *replica),
-               void *arg)
-{
-    struct partition_map *map = partition_map_ref(partition_shard_map(shard_of(node)));
-    for (uint32_t i = 0; i < map->count; i++)
-        (void)!partition_visit(node->replicas.host, partition_at(map, i)->id, visit, arg);
-    partition_map_unref(map);
-}
-
 /* Lets the leaders on this node raise their editions up to @allowed, and then finds the lowest and
  * highest editions of all partitions. */
 static void
@@ -486,7 +476,7 @@ raise_partitions(struct skein_node *node, uint16_t allowed)
     node->machine.adapter->upgrade.edition_allowed = allowed;
     if (allowed <= versions->lowest)
         return;
-    visit_replicas(node, reconsider, NULL);
+    partition_visit_all(node->replicas.host, reconsider, NULL);
     if (node->replicas.root)
         adapter_reconsider_edition(node->replicas.root);
     if (partition_api_editions(node->machine.partitions, NULL, &editions,
@@ -521,7 +511,7 @@ run_round(struct skein_node *node)
      * consults its own replicas. */
     if (awaits_edition && common == 0 && !node->replicas.root) {
         uint16_t highest = 0;
-        visit_replicas(node, note_edition, &highest);
+        partition_visit_all(node->replicas.host, note_edition, &highest);
         versions->highest = larger(versions->highest, highest);
     }
     /* Allow the lowest edition that all nodes support, or the highest edition already in force.

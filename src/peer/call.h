@@ -130,14 +130,14 @@ struct peer_request {
     uint64_t deadline_ns; /* a reply after this time would be too late for the caller */
 };
 
-/* A handler runs in a fiber of its own, and may suspend. That of a PEER_ONE_WAY service must not,
- * because it runs in the connection's fiber, and its @reply is NULL.
+/* A handler runs in a fiber of its own, and may suspend. What it writes to @reply is dropped if
+ * the service is PEER_ONE_WAY.
  * **Returns** 0, or the caller's status, such as -SKEIN_EPROTO for a malformed body. */
 typedef int peer_service_fn(void *arg, const struct peer_request *request,
                             struct wire_writer *reply);
 
 /* peer_serve - answer @service with @handler, in fibers of @scope. The owner of @scope cancels and
- * joins it before it frees @arg. @scope is NULL for a PEER_ONE_WAY service. */
+ * joins it before it frees @arg. */
 void peer_serve(struct peer_node *self, enum peer_service service, peer_service_fn *handler,
                 void *arg, struct skein_scope *scope);
 /* peer_withdraw - begin no further request for @service. It may be repeated. */

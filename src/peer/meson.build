@@ -13,7 +13,7 @@ peer_lib = static_library('skein_peer',
   'conn/link_tcp_in.c', 'conn/link_tcp_out.c', 'conn/link_tcp_write.c', 'conn/message.c',
   'conn/node.c',
   'call/caller.c', 'call/calls.c', 'call/serve.c',
-  'previous/call.c',
+  'previous/call.c', 'previous/news.c',
   'report/figures.c', 'report/reports.c', 'report/shortage.c', 'previous/report.c',
   include_directories: inc)
 peer = declare_dependency(link_with: peer_lib, include_directories: inc,

@@ -31,6 +31,9 @@ struct peer_profile {
     char client_host[REPLICA_HOST_BYTES]; /* clients use this instead of the address; or empty */
     struct peer_links links;
     struct peer_loading loading;
+    /* How often the two nodes exchange something while they are idle (timeout_keep_alive_ns), or 0
+     * if that is unknown. Above a second, they repeat an unchanged report rarely. */
+    uint64_t keep_alive_ns;
     uint64_t refused_ns;     /* when it last refused this node as unknown */
     uint64_t key_refused_ns; /* when it last refused this node's key */
 };

@@ -3,7 +3,6 @@
 #define PEER_REPORTS_H
 
 #include "peer/figures.h"
-#include "peer/timeouts.h"
 
 /*
  * The latest report of each node, including this one, and their exchange
@@ -34,27 +33,17 @@ struct reports *reports_of(const struct replica_link *link);
 /* ---- This node's report ---- */
 
 /* reports_publish - make the figures of @section in @figures this node's. It takes them out of
- * @figures. **Returns** whether a STEADY figure has changed. */
-bool reports_publish(struct reports *reports, enum report_section section,
+ * @figures. */
+void reports_publish(struct reports *reports, enum report_section section,
                      struct node_report *figures);
-
-/* What the intervals and the validity of a report depend on. */
-struct report_timing {
-    struct timeouts timeouts;
-    /* How often the two nodes exchange something while they are idle (timeout_keep_alive_ns). If it
-     * is above a second, an unchanged section is repeated rarely. It may be 0. */
-    uint64_t keep_alive_ns;
-};
 
 /* reports_offer - send this node's @section to @node, if that node lacks it or a repeat is due. If
  * it cannot be sent now, the next call tries again. */
-void reports_offer(struct reports *reports, enum report_section section, uint32_t node,
-                   struct report_timing timing);
+void reports_offer(struct reports *reports, enum report_section section, uint32_t node);
 
 /* reports_attach - append this node's @section to a request or a reply, whose receiver needs both
  * at the same moment. That node passes it to reports_take. */
-void reports_attach(struct reports *reports, enum report_section section, struct timeouts timeouts,
-                    struct wire_writer *out);
+void reports_attach(struct reports *reports, enum report_section section, struct wire_writer *out);
 
 /* ---- All nodes' reports ---- */
 

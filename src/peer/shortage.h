@@ -46,10 +46,14 @@ short_node_worse(struct short_node a, struct short_node b)
     return b.reasons > a.reasons ? b : a;
 }
 
-/* shortage_published - what this node reports now. It runs on the link's shard, like the next. */
+/* shortage_published - what this node reports now. It runs on the link's shard, like the next two.
+ */
 struct shortage_report shortage_published(const struct reports *reports);
-/* shortage_publish - like reports_publish. */
-bool shortage_publish(struct reports *reports, struct shortage_report own);
+/* shortage_publish - report @own to all nodes of the table. Call it after each measurement, because
+ * it also sends the repeats that are due. */
+void shortage_publish(struct reports *reports, struct shortage_report own);
+/* shortage_offer - only send those repeats. */
+void shortage_offer(struct reports *reports);
 
 /* Returns whether the caller's writes depend on @node. */
 typedef bool shortage_filter(const void *arg, uint32_t node);

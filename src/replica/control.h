@@ -118,8 +118,6 @@ void control_compact(struct replica *replica);
 bool control_is_witness(const struct replica *replica);
 const char *control_data_dir(const struct replica *replica);
 const char *control_cluster_name(const struct replica *replica);
-/* control_quic - the endpoint of the node's peer port; NULL if it has none. */
-struct skein_quic *control_quic(const struct replica *replica);
 /* control_own_key - return the node's public key, or NULL if it has none. */
 const struct skein_public_key *control_own_key(const struct replica *replica);
 /* control_silence_ns - the time since the last message from @node, or since this node started. */

@@ -83,9 +83,6 @@ struct peer_table *replica_peer_table(const struct replica *replica);
 /* replica_peer_path - get the path on which @replica forwards requests to @node. Returns false if
  * @node is not its peer. */
 bool replica_peer_path(struct replica *replica, uint32_t node, struct peer_path *out_path);
-/* replica_keep_alive_ns - the interval at which an unchanged status is repeated to @node. For this
- * node's own number, it is the interval that this node prefers. */
-uint64_t replica_keep_alive_ns(const struct replica *replica, uint32_t node);
 /* replica_lapse_ns - for how long a message from @node, or a report about it, counts as evidence
  * that it is up. */
 uint64_t replica_lapse_ns(const struct replica *replica, uint32_t node);
@@ -121,9 +118,6 @@ void replica_share_shard(struct replica *replica, struct replica *other);
 /* replica_want_checkpoint - checkpoint this Raft group soon, and cut its log. */
 void replica_want_checkpoint(struct replica *replica);
 
-/* replica_offer_shortage - tell the members at once what this node has just published with
- * shortage_publish (peer/shortage.h). The replica repeats it by itself. */
-void replica_offer_shortage(struct replica *replica);
 /* replica_is_live_voter - the shortage_filter for the writes of @replica, a struct replica. */
 bool replica_is_live_voter(const void *replica, uint32_t node);
 

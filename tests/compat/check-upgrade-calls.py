@@ -3,6 +3,7 @@
 """Goal: nodes of a release and of this version answer each other's calls, whichever of them leads.
     SKEIN=NEW-PROGRAM check-upgrade-calls.py RELEASED-PROGRAM [SERVE-FLAG...]
 With --partitions, each version also has a data node. The last line is the result."""
+import itertools
 import json
 import signal
 import sys
@@ -11,6 +12,7 @@ import tempfile
 from nodes import PORT, SKEIN, Client, Cluster, Refused, harness
 
 old, flags = sys.argv[1], sys.argv[2:]
+timeouts_ms = itertools.count(6000)
 
 
 def until(condition, what):
@@ -35,6 +37,23 @@ def add_data_node(cluster, n, program):
     until(lambda: api(Client(1), "attach-node", f"node={n}", f"address=127.0.0.1:{PORT + 20 + n}"), f"node {n} is attached")
 
 
+def check_events(clients):
+    """Each node's event reaches each member once."""
+    def senders(member):
+        return sorted(e["node"] for e in api(clients[member], "list-events", "types=config.changed", f"after={cursors[member]}")["events"])
+
+    cursors = {m: api(clients[m], "list-events", "last=0")["cursor"] for m in (1, 2, 3)}
+    expected = []
+    # A copy of the first round's events would have arrived by the end of the second.
+    for _ in range(2):
+        for c in clients.values():
+            api(c, "update-config", f"settings.command-timeout-ms={next(timeouts_ms)}")
+        expected = sorted([*expected, *clients])
+        for member in cursors:
+            until(lambda m=member, count=len(expected): len(senders(m)) >= count, f"node {member} has all events")
+            assert senders(member) == expected, (member, senders(member))
+
+
 def check_calls(nodes):
     clients = {n: until(lambda n=n: Client(n), f"node {n} listens") for n in nodes}
     for n, c in clients.items():
@@ -57,6 +76,7 @@ def check_calls(nodes):
             until(lambda c=c: api(c, "get-cluster")["failures_tolerated"] == 1, f"node {n} gets every node's replicas")
             answers = api(c, "describe-history")["nodes"]
             assert [node["error"] for node in answers] == [None] * len(nodes), answers
+    check_events(clients)
     for c in (*clients.values(), *subscribers):
         c.socket.close()
 

@@ -6,18 +6,11 @@
 
 #include "cluster/partition/node_list.h"
 #include "kv/server/server.h"
-#include "peer/liveness/peer_table.h"
 
 bool
 kv_fanout_is_on(const struct kv_server *server)
 {
     return server->options.redis_mode == KV_REDIS_STANDALONE && server->options.link;
-}
-
-struct peer_table *
-kv_fanout_peer_table(const struct kv_server *server)
-{
-    return server->options.link ? link_peer_table(server->options.link) : NULL;
 }
 
 uint32_t

@@ -16,7 +16,6 @@
  */
 
 struct kv_server;
-struct peer_table;
 
 /* These values are sent to peers. */
 enum kv_fanout_kind {
@@ -30,9 +29,6 @@ enum kv_fanout_kind {
     KV_FANOUT_EDITION,
     KV_FANOUT_SETTINGS /* kv/server/local/settings.h */
 };
-
-/* kv_fanout_peer_table - the node's table of peers (peer/liveness/peer_table.h), or NULL. */
-struct peer_table *kv_fanout_peer_table(const struct kv_server *server);
 
 /* kv_fanout_is_on - whether this server speaks for the whole cluster. */
 bool kv_fanout_is_on(const struct kv_server *server);

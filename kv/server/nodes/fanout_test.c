@@ -29,12 +29,6 @@ node_list_add_serving(struct node_list *list, struct replica *root, struct parti
     *list = (struct node_list){1, {2}};
 }
 
-struct peer_table *
-link_peer_table(const struct replica_link *link)
-{
-    return NULL;
-}
-
 struct peer_replies
 peer_call_all(struct peer_node *self, const uint32_t *nodes, uint32_t count,
               const struct peer_call *call)

@@ -178,7 +178,7 @@ apply_update(struct kv_pubsub_remote *remote, uint32_t node, struct bytes update
 static uint64_t
 life_ns_of(const struct kv_server *server)
 {
-    return 3 * HEARTBEAT_NS + peer_table_timeout_ns(kv_fanout_peer_table(server),
+    return 3 * HEARTBEAT_NS + peer_table_timeout_ns(link_peer_table(server->options.link),
                                                     server->options.node, TIMEOUT_COMMIT);
 }
 

@@ -53,14 +53,14 @@ describe_node(struct skein_admin *admin)
         admin->node = status.node;
         admin->group_count = replica_group_count(admin->replica);
         admin->data_dir = control_data_dir(admin->replica);
-        admin->quic = control_quic(admin->replica);
+        admin->progress = replica_progress(admin->replica);
         admin->peer_node = replica_link_of(admin->replica)->node;
         return;
     }
     const struct partition_options *options = partition_shard_options(admin->partitions);
     admin->node = options->replica.node;
     admin->data_dir = options->replica.data_dir;
-    admin->quic = link_secure_quic(options->link);
+    admin->progress = options->replica.progress;
     admin->peer_node = options->link->node;
 }
 
@@ -73,6 +73,7 @@ create(struct root_access *root, const struct skein_admin_options *options)
     admin->replica = root->replica;
     admin->partitions = root->partitions;
     describe_node(admin);
+    admin->quic = link_secure_quic(admin->peer_node->link);
     admin->reports = admin->peer_node->reports;
     admin->shard = skein_shard_current();
     admin->options = *options;
@@ -84,14 +85,11 @@ create(struct root_access *root, const struct skein_admin_options *options)
     snprintf(admin->backup_dir, bytes, "%s%s", dir, options->backup_dir ? "" : "/backups");
     admin->events.process = skein_random() >> 32;
     admin->audit.queue = json_array();
-    admin->peers.news = json_array();
     skein_scope_init(&admin->scope);
     skein_scope_init(&admin->reload_scope);
     skein_waitq_init(&admin->events.changed);
     skein_waitq_init(&admin->audit.changed);
-    skein_waitq_init(&admin->peers.changed);
     skein_waitq_init(&admin->gauges.refreshed);
-    list_init(&admin->peers.inbox);
     return admin;
 }
 
@@ -109,7 +107,6 @@ destroy(struct skein_admin *admin)
     /* Every call and every fiber has ended, and has undone what it had registered. */
     skein_assert(admin->command_count == 0 && admin->events.follower_count == 0);
     skein_assert(!admin->watch && !admin->backup_running && admin->quic_conn_count == 0);
-    admin_peers_deinit(&admin->peers);
     for (size_t i = 0; i < ADMIN_LOCAL_EVENT_COUNT; i++)
         json_decref(admin->events.local[i]);
     json_decref(admin->audit.queue);
@@ -127,8 +124,6 @@ start(struct skein_admin *admin, char out_why[512])
     if (rc < 0)
         return rc;
     rc = skein_spawn(&admin->scope, "admin-watch", admin_watch_main, admin, SKEIN_STACK_LARGE);
-    if (rc == 0)
-        rc = skein_spawn(&admin->scope, "admin-peers", admin_peers_main, admin, SKEIN_STACK_LARGE);
     if (rc == 0)
         rc = skein_spawn(&admin->scope, "admin-audit", admin_audit_main, admin, SKEIN_STACK_SMALL);
     admin->settings =
@@ -160,7 +155,7 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
         destroy(admin);
         return -SKEIN_EEXIST;
     }
-    peer_serve(admin->peer_node, PEER_NEWS, admin_on_peer_message, admin, NULL);
+    peer_serve(admin->peer_node, PEER_NEWS, admin_on_peer_message, admin, &admin->scope);
     int rc = start(admin, out_why);
     if (rc < 0) {
         skein_admin_close(admin);

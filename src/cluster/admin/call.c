@@ -36,10 +36,21 @@ admin_subject_group(const struct admin_subject *subject, uint32_t group)
 void
 admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes)
 {
-    const struct partition_map *map =
-        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
     out_nodes->count = 0;
-    node_list_add_cluster(out_nodes, admin->replica, map, PARTITION_NODE_ROOT);
+    node_list_add_cluster(out_nodes, admin->replica, partition_shard_map(admin->partitions),
+                          PARTITION_NODE_ROOT);
+}
+
+struct timeouts
+admin_timeouts(const struct skein_admin *admin)
+{
+    return node_timeouts(admin->replica, admin->partitions);
+}
+
+uint64_t
+admin_deadline(const struct skein_admin *admin, enum timeout kind)
+{
+    return timeouts_deadline(admin_timeouts(admin), kind);
 }
 
 bool
@@ -386,8 +397,7 @@ await_rules(struct admin_call *call)
     struct skein_admin *admin = call->admin;
     if (admin->root->is_known || !depends_on_rules(call))
         return true;
-    uint64_t deadline_ns =
-        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_COMMIT);
+    uint64_t deadline_ns = admin_deadline(admin, TIMEOUT_COMMIT);
     if (root_access_await(admin->root, ROOT_KNOWN, amount_min(deadline_ns, call->deadline_ns)) == 0)
         return true;
     if (admin->replica && !control_figures(admin->replica).leader)
@@ -429,10 +439,7 @@ admin_authorize(struct admin_call *call)
         bool must_confirm =
             allowed && !call->is_stale && !(call->operation->flags & ADMIN_WITHOUT_LEADER);
         uint64_t deadline_ns =
-            must_confirm
-                ? call->deadline_ns
-                : timeouts_deadline(node_timeouts(call->admin->replica, call->admin->partitions),
-                                    TIMEOUT_BARRIER);
+            must_confirm ? call->deadline_ns : admin_deadline(call->admin, TIMEOUT_BARRIER);
         int caught_up = root_access_sync(admin->root, deadline_ns);
         if (caught_up == 0) {
             rc = identify(admin, caller);

@@ -93,10 +93,8 @@ word_halted(uint32_t node, const json_t *halted, char out[1024])
 static void
 announce(struct skein_admin *admin, const char *type, const char *message, const json_t *data)
 {
-    json_t *event =
-        admin_event(type, admin->node, admin_json_format("%s", message), json_deep_copy(data));
-    admin_broadcast(admin, "event", event);
-    admin_emit(admin, event);
+    admin_announce(admin, admin_event(type, admin->node, admin_json_format("%s", message),
+                                      json_deep_copy(data)));
 }
 
 static bool

@@ -6,7 +6,6 @@
  * A data node passes a whole call to a member, unless it is ADMIN_LOCAL. That is PEER_OPERATION:
  *
  *   {"operation": NAME, "args": {}, "caller": NAME, "role": N, "command": BOOLEAN}
- *   {"news": [...]}    events, as members send them to each other (peers.c)
  *
  * A handler has other nodes do a step of its work with PEER_OPERATION_STEP:
  *
@@ -20,7 +19,6 @@
 #include "base/amount.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/operator.h"
-#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "peer/liveness/peer_path.h"
 #include "peer/message.h"
@@ -137,21 +135,6 @@ admin_dispatch(struct admin_call *call)
         forward(call);
 }
 
-void
-admin_send_news(struct skein_admin *admin)
-{
-    json_t *news = admin->peers.news, *reply;
-    if (json_array_size(news) == 0)
-        return;
-    admin->peers.news = json_array();
-    /* Events that cannot be delivered now are dropped, as between members. */
-    (void)ask_member(
-        admin->partitions, false, json_pack("{s:o}", "news", news),
-        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER),
-        &reply);
-    json_decref(reply);
-}
-
 /*
  * Each page of events continues from the previous page's cursor, so a failed request loses no
  * event.
@@ -165,8 +148,7 @@ admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg)
     if (!json_object_get(call->args, "last"))
         json_object_set_new(call->args, "last", json_integer(0));
     while (rc == 0 && admin_goes_on(call)) {
-        call->deadline_ns =
-            timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER);
+        call->deadline_ns = admin_deadline(admin, TIMEOUT_ANSWER);
         forward(call);
         json_t *events = json_object_get(call->json, "events");
         if (events)
@@ -227,18 +209,13 @@ admin_serve_data_node(void *arg, const struct peer_request *asked, struct wire_w
     struct skein_admin *admin = arg;
     if (admin->closing)
         return -ESHUTDOWN;
-    json_t *request = parse(asked->body), *news = json_object_get(request, "news");
-    int rc = 0;
-    for (size_t i = 0; i < json_array_size(news); i++)
-        admin_rebroadcast(admin, asked->from, json_array_get(news, i));
-    if (!news) {
-        struct admin_call call;
-        admin_call_init(&call, admin);
-        call.operation = admin_operation_find(admin_text(request, "operation"));
-        call.deadline_ns = asked->deadline_ns;
-        rc = run_call(&call, request);
-        finish(&call, reply);
-    }
+    json_t *request = parse(asked->body);
+    struct admin_call call;
+    admin_call_init(&call, admin);
+    call.operation = admin_operation_find(admin_text(request, "operation"));
+    call.deadline_ns = asked->deadline_ns;
+    int rc = run_call(&call, request);
+    finish(&call, reply);
     json_decref(request);
     return rc;
 }

@@ -23,7 +23,7 @@
 /*
  *   http.c, quic.c, command.c --> call.c: role, arguments --> a handler (op_*.c) --> audit.c
  *                                                                 | for the leader
- *   watch.c: events, a report each second <--> peers.c: messages to and from the other members
+ *   watch.c: events, a report each second <--> peers.c: messages to the members
  *
  * A data node reaches the members through forward.c, and the registry through root.h.
  */
@@ -74,13 +74,6 @@ struct admin_credentials {
     uint64_t looked_s;       /* when the tokens' expiry was last checked */
 };
 
-struct admin_peers {
-    json_t *news; /* on a data node: the messages that wait for admin_send_news */
-    struct skein_list inbox;
-    uint32_t inbox_count;
-    struct skein_waitq changed;
-};
-
 struct admin_sample {
     uint64_t time_ms;
     int64_t requests_per_second, latency_us[3];
@@ -100,6 +93,7 @@ struct skein_admin {
     struct partition_shard *partitions; /* NULL if the node runs without partitions */
     struct peer_node *peer_node;
     struct reports *reports;
+    struct progress_board *progress; /* the table of long-running tasks; may be NULL */
     struct skein_shard *shard;
     uint32_t node, group_count; /* group_count: this node's Raft groups, not counting partitions */
     const char *data_dir;
@@ -124,7 +118,6 @@ struct skein_admin {
     struct admin_events events;
     struct admin_audit audit;
     struct admin_credentials credentials;
-    struct admin_peers peers;
     struct admin_history history;
     struct admin_insight insight;
     struct cluster_settings settings;
@@ -195,6 +188,9 @@ struct admin_subject admin_subject_of(const struct skein_admin *admin);
 struct replica *admin_subject_group(const struct admin_subject *subject, uint32_t group);
 /* admin_nodes - the numbers of the members, and then of the data nodes. */
 void admin_nodes(const struct skein_admin *admin, struct node_list *out_nodes);
+/* admin_timeouts, admin_deadline - how long this node waits for others (peer/timeouts.h). */
+struct timeouts admin_timeouts(const struct skein_admin *admin);
+uint64_t admin_deadline(const struct skein_admin *admin, enum timeout kind);
 bool admin_is_witness(const struct skein_admin *admin);
 void admin_call_init(struct admin_call *call, struct skein_admin *admin);
 void admin_call_deinit(struct admin_call *call);
@@ -295,8 +291,6 @@ bool admin_goes_on(struct admin_call *call);
 void admin_dispatch(struct admin_call *call);
 /* admin_follow_root - the variant of admin_follow for a data node. */
 void admin_follow_root(struct admin_call *call, admin_send_fn *send, void *arg);
-/* admin_send_news - send the events that this data node has queued to a member. */
-void admin_send_news(struct skein_admin *admin);
 /*
  * admin_ask_all - run @operation, which must be ADMIN_FOR_PEERS, on each of @nodes, at most once.
  * Its handler sees is_forwarded there. **Returns** a new array with an object for each node:
@@ -320,12 +314,11 @@ peer_service_fn admin_serve_data_node, admin_serve_step;
 /* ---- peers.c ---- */
 
 peer_service_fn admin_on_peer_message;
-void admin_peers_main(void *admin);
-void admin_peers_deinit(struct admin_peers *peers);
-/* admin_broadcast - send {@kind: @value} to the other members. */
-void admin_broadcast(struct skein_admin *admin, const char *kind, json_t *value);
-/* admin_rebroadcast - take a data node's broadcast, and send it on to the other members. */
-void admin_rebroadcast(struct skein_admin *admin, uint32_t node, json_t *message);
+/* admin_broadcast - send @event to the members other than this node. */
+void admin_broadcast(struct skein_admin *admin, json_t *event);
+/* admin_announce - emit @event here and on those members, which cannot observe it themselves.
+ * **Ownership**: takes it. */
+void admin_announce(struct skein_admin *admin, json_t *event);
 /* admin_tell_leader - send {@kind: @value} to the leader. **Returns** whether it was sent. */
 bool admin_tell_leader(struct skein_admin *admin, const char *kind, json_t *value);
 
@@ -345,8 +338,6 @@ void admin_report(struct skein_admin *admin, struct admin_meter *meter);
  * out of date. */
 const struct node_report *admin_report_of(const struct skein_admin *admin, uint32_t node,
                                           bool fresh);
-/* admin_report_timing - how often this node and @node repeat their reports to each other. */
-struct report_timing admin_report_timing(const struct skein_admin *admin, uint32_t node);
 
 /* admin_cluster_id - the id of a member's cluster in hexadecimal. **Returns** @out_id. */
 const char *admin_cluster_id(const struct skein_admin *admin, char out_id[ADMIN_CLUSTER_ID_BYTES]);
@@ -466,8 +457,6 @@ admin_handler admin_set_logins, admin_grant_role, admin_revoke_grant, admin_crea
 
 /* ---- work.c ---- */
 
-/* admin_progress - the node's table of long-running tasks; may be NULL. */
-struct progress_board *admin_progress(const struct skein_admin *admin);
 void admin_report_work(const struct skein_admin *admin, struct node_report *report);
 json_t *admin_describe_work(const struct health *health);
 

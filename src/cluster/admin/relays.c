@@ -5,6 +5,7 @@
 
 #include "cluster/partition/timeouts.h"
 #include "peer/conn/link_relay.h"
+#include "peer/node.h"
 #include "replica/reconfig/steer.h"
 
 /* A node that has just started gets this long to register with its relays. */
@@ -21,7 +22,7 @@ find_peer(const struct skein_admin *admin, uint32_t number)
 {
     const struct replica_peer *member =
         admin->replica ? roster_find(replica_roster(admin->replica), number) : NULL;
-    if (member || !admin->partitions)
+    if (member)
         return member;
     const struct partition_map *map = partition_shard_map(admin->partitions);
     const struct partition_node *node = map ? partition_map_node(map, number) : NULL;
@@ -37,8 +38,7 @@ has_role(void *admin, const struct skein_public_key *key)
 void
 admin_open_relay(struct skein_admin *admin, bool is_open)
 {
-    link_relay_admit_keys(link_of(admin->replica, admin->partitions), is_open ? has_role : NULL,
-                          admin);
+    link_relay_admit_keys(admin->peer_node->link, is_open ? has_role : NULL, admin);
 }
 
 /* ---- reports ---- */
@@ -46,7 +46,7 @@ admin_open_relay(struct skein_admin *admin, bool is_open)
 void
 admin_report_relays(struct skein_admin *admin, struct node_report *report)
 {
-    const struct replica_link *link = link_of(admin->replica, admin->partitions);
+    const struct replica_link *link = admin->peer_node->link;
     const struct replica_relays *relays = link_relays(link);
     struct node_list nodes;
     char text[REPLICA_PLACE_BYTES];
@@ -141,7 +141,7 @@ admin_describe_links(struct health *health)
 const char *
 admin_explain_attempts(struct skein_admin *admin, uint32_t node, char out[ADMIN_TRIED_BYTES])
 {
-    const struct replica_link *link = link_of(admin->replica, admin->partitions);
+    const struct replica_link *link = admin->peer_node->link;
     const struct replica_relays *relays = link_relays(link);
     const struct replica_peer *peer = find_peer(admin, node);
     char place[REPLICA_PLACE_BYTES];
@@ -246,7 +246,7 @@ bool
 admin_may_omit_address(struct admin_call *call)
 {
     struct partition_shard *shard = call->subject.partitions;
-    const struct partition_map *map = shard ? partition_shard_map(shard) : NULL;
+    const struct partition_map *map = partition_shard_map(shard);
     uint32_t lacking = admin_has_relays(call) ? 0 : call->subject.node;
     for (uint32_t i = 0; map && i < map->node_count; i++)
         if (replica_peer_needs_relay(&map->nodes[i].peer))

@@ -14,7 +14,6 @@
 #include "cluster/admin/places.h"
 #include "cluster/admin/resources.h"
 #include "cluster/admin/health/health.h"
-#include "cluster/partition/timeouts.h"
 #include "core/io/space.h"
 #include "core/io/work.h"
 #include "core/process/headroom.h"
@@ -26,6 +25,7 @@
 #include "replica/membership/member_change.h"
 #include "replica/peer/claim.h"
 #include "peer/liveness/peer_table.h"
+#include "peer/node.h"
 #include "replica/peer/sickness.h"
 #include "replica/replica.h"
 #include "replica/status.h"
@@ -410,11 +410,7 @@ add_sync_speed(struct node_report *report, const struct skein_admin *admin)
 static void
 add_unreliability(struct node_report *report, const struct skein_admin *admin)
 {
-    const struct peer_table *table = NULL;
-    if (admin->replica)
-        table = replica_peer_table(admin->replica);
-    else if (admin->partitions)
-        table = link_peer_table(partition_shard_options(admin->partitions)->link);
+    const struct peer_table *table = admin->peer_node->table;
     uint64_t until_ns = peer_table_declines_until_ns(table), now_ns = skein_now_ns();
     report_put_flag(report, FIGURE_IS_UNRELIABLE, peer_table_has_just_declined(table));
     if (now_ns < until_ns)
@@ -516,39 +512,18 @@ measure(struct skein_admin *admin, struct admin_meter *meter, struct node_report
 
 /* ---- exchanging reports ---- */
 
-struct report_timing
-admin_report_timing(const struct skein_admin *admin, uint32_t node)
-{
-    return (struct report_timing){node_timeouts(admin->replica, admin->partitions),
-                                  admin->replica ? replica_keep_alive_ns(admin->replica, node) : 0};
-}
-
-/* A data node passes its clients' calls to a member, so it needs no reports itself. */
-static void
-list_readers(const struct skein_admin *admin, struct node_list *out_members)
-{
-    const struct partition_map *map =
-        admin->replica ? NULL : partition_shard_map(admin->partitions);
-    node_list_add_cluster(out_members, admin->replica, NULL, 0);
-    for (uint32_t i = 0; map && i < map->node_count; i++)
-        if ((map->nodes[i].flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE)) ==
-            PARTITION_NODE_ROOT)
-            node_list_add(out_members, map->nodes[i].peer.node);
-}
-
 void
 admin_report(struct skein_admin *admin, struct admin_meter *meter)
 {
     struct node_report report = {0};
     struct node_list members = {0};
     measure(admin, meter, &report);
-    (void)reports_publish(admin->reports, REPORT_STATUS, &report);
+    reports_publish(admin->reports, REPORT_STATUS, &report);
     report_deinit(&report);
-    list_readers(admin, &members);
-    for (uint32_t i = 0; i < members.count; i++) {
-        uint32_t node = node_list_at(&members, i);
-        reports_offer(admin->reports, REPORT_STATUS, node, admin_report_timing(admin, node));
-    }
+    /* A data node passes its clients' calls to a member, so it needs no reports itself. */
+    node_list_add_members(&members, admin->replica, partition_shard_map(admin->partitions));
+    for (uint32_t i = 0; i < members.count; i++)
+        reports_offer(admin->reports, REPORT_STATUS, node_list_at(&members, i));
 }
 
 /* A quiet member's report is valid for long, but only while the member is heard from, because it

@@ -15,8 +15,8 @@
 #define LOOK_NS (100 * MS_NS)
 /* A poll that comes this long after the last one shows that this node has stalled. */
 #define STALL_NS (2 * SECOND_NS)
-/* The most partition changes that one poll handles. More would crowd reports and calls out of the
- * inboxes of the other members. */
+/* The most partition changes that one poll handles. More would crowd out the calls that the other
+ * members serve. */
 #define NEWS_COUNT_MAX 16u
 
 struct watched_member {
@@ -41,14 +41,6 @@ struct admin_watch {
     json_t *settings;
     struct crash_news crashes;
 };
-
-/* Emits @event here and on the other members, which cannot observe it themselves. */
-static void
-announce(struct skein_admin *admin, json_t *event)
-{
-    admin_broadcast(admin, "event", event);
-    admin_emit(admin, event);
-}
 
 /* The root's Raft groups are numbered first, and the partitions after them. */
 static bool
@@ -81,7 +73,7 @@ watch_leader(struct skein_admin *admin, uint32_t group, const struct control_fig
                     json_pack("{s:i,s:I}", "group", (int)group, "term", (json_int_t)now->term));
     /* The new leader tells the members that have no replica of the partition. */
     if (is_partition(admin, group) && now->leader == admin->node)
-        admin_broadcast(admin, "event", event);
+        admin_broadcast(admin, event);
     /* A new replica learns of an election of which its node may have been told already. */
     bool is_first = is_partition(admin, group) && !before->leader && before->term < now->term;
     if (is_first && admin_has_emitted(admin, event))
@@ -95,12 +87,12 @@ watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_f
                const struct control_figures *now)
 {
     if (now->checkpoint_count > before->checkpoint_count)
-        announce(admin,
-                 admin_event("snapshot.done", admin->node,
-                             admin_json_format("node %u saved %s %u at index %" PRIu64, admin->node,
-                                               noun_of(admin, group), group, now->checkpoint_index),
-                             json_pack("{s:i,s:I}", "group", (int)group, "index",
-                                       (json_int_t)now->checkpoint_index)));
+        admin_announce(admin, admin_event("snapshot.done", admin->node,
+                                          admin_json_format("node %u saved %s %u at index %" PRIu64,
+                                                            admin->node, noun_of(admin, group),
+                                                            group, now->checkpoint_index),
+                                          json_pack("{s:i,s:I}", "group", (int)group, "index",
+                                                    (json_int_t)now->checkpoint_index)));
     /* Emit an event only for a new cause, because a failed checkpoint is retried every second. */
     if (now->checkpoint_failure == 0 || now->checkpoint_failure == before->checkpoint_failure)
         return;
@@ -111,9 +103,9 @@ watch_snapshot(struct skein_admin *admin, uint32_t group, const struct control_f
                                     admin->node, group, cause);
     else
         message = admin_json_format("node %u cannot write a checkpoint: %s", admin->node, cause);
-    announce(admin, admin_event("snapshot.failed", admin->node, message,
-                                json_pack("{s:i,s:s}", "group", (int)group, "error",
-                                          skein_error_name(now->checkpoint_failure))));
+    admin_announce(admin, admin_event("snapshot.failed", admin->node, message,
+                                      json_pack("{s:i,s:s}", "group", (int)group, "error",
+                                                skein_error_name(now->checkpoint_failure))));
 }
 
 static void
@@ -221,11 +213,11 @@ admin_watch_config(struct skein_admin *admin)
         json_t *now = entry.value ? admin_json_format("%s", entry.value) : json_null();
         /* The event omits the value, because observers may see events but not the configuration. */
         if (before && !json_equal(before, now))
-            announce(admin,
-                     admin_event("config.changed", admin->node,
-                                 admin_json_format("%s changed on node %u", name, admin->node),
-                                 json_pack("{s:s,s:s}", "option", name, "source",
-                                           skein_config_source_name(entry.source))));
+            admin_announce(
+                admin, admin_event("config.changed", admin->node,
+                                   admin_json_format("%s changed on node %u", name, admin->node),
+                                   json_pack("{s:s,s:s}", "option", name, "source",
+                                             skein_config_source_name(entry.source))));
         json_object_set_new(admin->watch->settings, name, now);
     }
 }
@@ -274,7 +266,6 @@ admin_watch_main(void *arg)
         health_gauges_tick(admin);
         health_log_own_wait(admin, &warning_ns);
         admin_history_add(admin);
-        admin_send_news(admin);
     } while (skein_sleep(housekeeping_deadline(LOOK_NS)) == 0);
     admin->watch = NULL;
     json_decref(watch.settings);

@@ -1,20 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Long work (disk/progress.h): a node's tasks in its report, and all nodes' in get-cluster. */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/node.h"
 #include "replica/replica.h"
 
 #define TASK_COUNT_MAX 16
 /* A shorter task would be over before anybody could read of it. */
 #define SHOWN_AFTER_NS (500 * MS_NS)
-
-struct progress_board *
-admin_progress(const struct skein_admin *admin)
-{
-    if (admin->replica)
-        return replica_progress(admin->replica);
-    return admin->partitions ? partition_shard_options(admin->partitions)->replica.progress : NULL;
-}
 
 static json_t *
 describe_task(uint32_t node, const struct progress_figures *task)
@@ -34,8 +25,7 @@ admin_report_work(const struct skein_admin *admin, struct node_report *report)
     /* By kind, so that a thousand partitions which wait for a snapshot do not hide a backup. */
     for (unsigned kind = 0; kind < PROGRESS_KIND_COUNT; kind++) {
         struct progress_figures tasks[TASK_COUNT_MAX];
-        size_t count =
-            progress_list(admin_progress(admin), PROGRESS_OF(kind), tasks, TASK_COUNT_MAX);
+        size_t count = progress_list(admin->progress, PROGRESS_OF(kind), tasks, TASK_COUNT_MAX);
         for (size_t i = 0; i < count; i++) {
             if (tasks[i].elapsed_ns < SHOWN_AFTER_NS)
                 continue;

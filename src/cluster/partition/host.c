@@ -84,6 +84,19 @@ partition_visit(struct partition_host *host, uint32_t id,
     return visit.rc;
 }
 
+void
+partition_visit_all(struct partition_host *host, void (*fn)(void *arg, struct replica *replica),
+                    void *arg)
+{
+    struct partition_map *map = partition_host_shard(host)->map;
+    if (!map)
+        return;
+    partition_map_ref(map);
+    for (uint32_t i = 0; i < map->count; i++)
+        (void)!partition_visit(host, partition_at(map, i)->id, fn, arg);
+    partition_map_unref(map);
+}
+
 struct partition_shard *
 partition_host_shard(struct partition_host *host)
 {
@@ -99,7 +112,7 @@ partition_shard_host(const struct partition_shard *shard)
 struct partition_map *
 partition_shard_map(struct partition_shard *shard)
 {
-    return shard->map;
+    return shard ? shard->map : NULL;
 }
 
 const struct partition_options *

@@ -192,7 +192,6 @@ struct partition_host {
     struct fence_guard guard;
     struct bytes pending_map; /* borrowed while the leader stores it (map/drain.h) */
     bool owner_recorded; /* the owner record has been written (cluster/partition/replica/owner.h) */
-    uint64_t next_offer_ns; /* shortage.c */
     struct node_admission admission;
     struct stop_watch stops;
     atomic_bool has_lost_files; /* the data directory was deleted under the running node */

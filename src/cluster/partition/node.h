@@ -169,8 +169,8 @@ struct partition_host *partition_shard_host(const struct partition_shard *shard)
 struct replica_edition partition_root_edition(const struct partition_shard *shard);
 
 /*
- * partition_shard_map - this shard's partition map, or NULL if it has none yet. Take a reference to
- * keep the map across a suspension.
+ * partition_shard_map - this shard's partition map, or NULL if it has none yet, or if @shard is
+ * NULL. Take a reference to keep the map across a suspension.
  */
 struct partition_map *partition_shard_map(struct partition_shard *shard);
 /*
@@ -207,6 +207,9 @@ int partition_spawn(struct partition_shard *shard, uint32_t id, const char *name
  * **Returns** 0; -SKEIN_ENOTFOUND if there is no open replica; as skein_spawn. */
 int partition_visit(struct partition_host *host, uint32_t id,
                     void (*fn)(void *arg, struct replica *replica), void *arg) SKEIN_MUST_CHECK;
+/* partition_visit_all - partition_visit for each partition of the map, if there is one. */
+void partition_visit_all(struct partition_host *host,
+                         void (*fn)(void *arg, struct replica *replica), void *arg);
 /* partition_shard_options - what the node was opened with. */
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_peer_node - the node's instance of the layer that reaches other nodes (peer/call.h). */
@@ -227,11 +230,6 @@ bool partition_lacks_leader(struct partition_shard *shard, uint32_t id);
  */
 bool partition_node_is_up(const struct partition_shard *shard, uint32_t node);
 uint64_t partition_sent_bytes(const struct partition_shard *shard);
-
-/* partition_offer_shortage - offer what this node has published with shortage_publish to the map's
- * nodes that have none of @excluded_flags. Call it on shard 0 after each measurement. */
-void partition_offer_shortage(struct partition_shard *shard, unsigned excluded_flags,
-                              bool has_changed);
 
 /* ---- calls (call.c) ---- */
 

@@ -39,6 +39,16 @@ node_list_add_cluster(struct node_list *list, const struct replica *root,
 }
 
 void
+node_list_add_members(struct node_list *list, const struct replica *root,
+                      const struct partition_map *map)
+{
+    node_list_add_cluster(list, root, NULL, 0);
+    for (uint32_t i = 0; !root && map && i < map->node_count; i++)
+        if (partition_node_at(map, i)->flags & PARTITION_NODE_ROOT)
+            node_list_add(list, map->nodes[i].peer.node);
+}
+
+void
 node_list_add_serving(struct node_list *list, struct replica *root, struct partition_shard *shard)
 {
     struct replica_node members[REPLICA_NODES_MAX + 1];
@@ -51,8 +61,7 @@ node_list_add_serving(struct node_list *list, struct replica *root, struct parti
             node_list_add(list, members[i].node);
 
     struct node_list listed = {0};
-    node_list_add_cluster(&listed, NULL, shard ? partition_shard_map(shard) : NULL,
-                          PARTITION_NODE_NO_DATA);
+    node_list_add_cluster(&listed, NULL, partition_shard_map(shard), PARTITION_NODE_NO_DATA);
     for (uint32_t i = 0; i < listed.count; i++) {
         const uint32_t node = node_list_at(&listed, i);
         if (node != partition_shard_options(shard)->replica.node &&

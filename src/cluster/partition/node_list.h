@@ -26,6 +26,11 @@ void node_list_add(struct node_list *list, uint32_t node);
 void node_list_add_cluster(struct node_list *list, const struct replica *root,
                            const struct partition_map *map, unsigned excluded_flags);
 
+/* node_list_add_members - append the members of @root. A data node has no root, and takes them from
+ * @map, which may lag, or be NULL. */
+void node_list_add_members(struct node_list *list, const struct replica *root,
+                           const struct partition_map *map);
+
 /* node_list_add_serving - append the other nodes that are up and serve clients, as far as @root or
  * @shard knows. Either may be NULL. Runs on shard 0. */
 void node_list_add_serving(struct node_list *list, struct replica *root,

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "peer/call/internal.h"
 #include "peer/liveness/peer_path.h"
-#include "peer/previous_call.h"
+#include "peer/previous/internal.h"
+#include "peer/table/entry.h"
 #include "tests/support/clock_cases.h"
 
 #define TEXT(literal) bytes_borrow(literal, sizeof(literal) - 1)
@@ -43,6 +43,8 @@ static struct {
     struct peer_replies replies;
     bool has_ended;
     uint32_t run_count;
+    uint32_t told_by; /* the last one-way message that node 1 has served */
+    struct wire_writer told;
 } t;
 
 /* ---- the connections ---- */
@@ -161,6 +163,12 @@ sent_from(size_t at)
     return at <= t.sent.count ? bytes_borrow(t.sent.data + at, t.sent.count - at) : TEXT("short");
 }
 
+static bool
+was_told(uint32_t by, struct bytes body)
+{
+    return t.told_by == by && is(bytes_borrow(t.told.data, t.told.count), body);
+}
+
 static uint64_t
 sent_id(void)
 {
@@ -271,9 +279,10 @@ static int
 handle(void *arg, const struct peer_request *asked, struct wire_writer *out)
 {
     t.run_count++;
-    if (!out) {
-        t.sent.count = 0;
-        wire_put_raw(&t.sent, asked->body.data, asked->body.count);
+    if (call_delivery(asked->service) == PEER_ONE_WAY) {
+        t.told_by = asked->from;
+        t.told.count = 0;
+        wire_put_raw(&t.told, asked->body.data, asked->body.count);
         return 0;
     }
     if (asked->body.count > 4096 || is(asked->body, TEXT("wait")))
@@ -287,8 +296,7 @@ handle(void *arg, const struct peer_request *asked, struct wire_writer *out)
 static void
 serve(enum peer_service service)
 {
-    peer_serve(&t.self, service, handle, NULL,
-               call_delivery(service) == PEER_ONE_WAY ? NULL : &t.serving);
+    peer_serve(&t.self, service, handle, NULL, &t.serving);
 }
 
 /* ---- serving ---- */
@@ -344,7 +352,7 @@ sizes_have_limits(void)
         const struct bytes news = bytes_borrow(data.data, PEER_TELL_BYTES_MAX + extra);
         EXPECT(peer_tell(&t.self, 2, PEER_NEWS, news) == (extra == 0));
         request(PEER_NEWS, 0, news);
-        EXPECT(t.run_count == 1);
+        EXPECT(sleep_ms(1) && t.run_count == 1);
     }
     bytes_unref(&data);
 }
@@ -586,10 +594,10 @@ a_previous_node_sends_side_messages(void)
     EXPECT(is(sent_from(0), TEXT(SIDE "{\"ask\":12,\"a\":1,\"answer\":12}\n")));
     serve(PEER_NEWS);
     take_side(TEXT(SIDE "{\"event\":{}}\n"));
-    EXPECT(is(sent_from(0), TEXT("{\"event\":{}}\n")));
+    EXPECT(was_told(2, TEXT("{\"event\":{}}")));
     serve(PEER_DEPARTURE);
     take_side(TEXT(SIDE "\xff\2"));
-    EXPECT(is(sent_from(0), TEXT("\2")));
+    EXPECT(was_told(2, TEXT("\2")));
 }
 
 static void
@@ -634,6 +642,48 @@ a_previous_node_is_called(void)
     EXPECT(peer_tell(&t.self, 2, PEER_NEWS, TEXT("{}")) && is(sent_from(0), TEXT(SIDE "{}")));
 }
 
+#define EVENT "{\"event\":1}"
+#define RELAYED(node, message) SIDE "{\"relayed\":{\"node\":" node ",\"message\":" message "}}\n"
+
+/* A data node's event reaches each member once, whichever releases they run. */
+static void
+previous_nodes_relay_news(void)
+{
+    static const char whole[] = RELAYED("8", EVENT);
+    t.self.table = peer_table_open(1, "", 0, NULL, false);
+    peer_table_set_member(t.self.table, &(struct replica_peer){.node = 2});
+    serve(PEER_NEWS);
+    for (size_t count = 0; count < sizeof whole - 2; count++)
+        take_side(bytes_borrow(whole, count));
+    take_side(TEXT(RELAYED("8", "{\"direct\":true,\"event\":1}")));
+    EXPECT(t.run_count == 0);
+    take_side(TEXT(RELAYED("8", EVENT)));
+    EXPECT(was_told(8, TEXT(EVENT)));
+
+    /* A node that takes no operations, such as a witness, sends the data node elsewhere. */
+    const struct bytes news = TEXT(OLD_CALL("\1") "\2{\"news\":[" EVENT "]}\n");
+    EXPECT(take_old(1, UINT32_MAX, news) && wire_load(t.sent.data + 8, 2) == SKEIN_ENOTLEADER);
+    serve(PEER_OPERATION);
+    t.sent_count = 0;
+    EXPECT(take_old(1, UINT32_MAX, news) && was_told(2, TEXT(EVENT)) && t.sent_count == 2);
+    EXPECT(is(sent_from(0), TEXT(ID "\0\0" ZEROS_22)) && t.run_count == 2);
+    previous_news_relay(&t.self, 9, TEXT("{\"news\":[" EVENT "]}"));
+    EXPECT(t.to == 2 && is(sent_from(0), TEXT(RELAYED("9", EVENT))));
+
+    /* Node 1 is now a data node, whose poll node 2 has answered. */
+    t.self.cluster_id = NULL;
+    t.nodes[2].way = t.nodes[3].way = PEER_WAY_PREVIOUS;
+    (void)take_old(2, UINT32_MAX, TEXT(ID "\0\0" ZEROS_22));
+    t.sent_count = 0;
+    for (uint32_t event_count = 1; event_count <= 2; event_count++) {
+        for (uint32_t node = 3; node >= 2; node--)
+            EXPECT(peer_tell(&t.self, node, PEER_NEWS, TEXT(EVENT)));
+        EXPECT(t.sent_count == event_count && t.to == 2);
+    }
+    EXPECT(is(sent_from(49), TEXT("\2{\"news\":[{\"direct\":true,\"event\":1}]}")));
+    peer_table_close(t.self.table);
+}
+
 static void
 a_previous_node_gets_pieces(void)
 {
@@ -671,6 +721,7 @@ with_node(clock_case_fn *body)
     peer_calls_close(&t.self);
     peer_replies_deinit(&t.replies);
     wire_writer_deinit(&t.sent);
+    wire_writer_deinit(&t.told);
 }
 
 int
@@ -690,6 +741,7 @@ main(void)
                                      a_previous_node_calls,
                                      a_previous_node_sends_side_messages,
                                      a_previous_node_is_called,
+                                     previous_nodes_relay_news,
                                      a_previous_node_gets_pieces};
     return CLOCK_CASES_RUN(cases, with_node);
 }

@@ -5,7 +5,6 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "peer/call/internal.h"
-#include "peer/previous_call.h"
 #include "skein/call.h"
 #include "skein/error.h"
 

@@ -66,4 +66,11 @@ void call_take_loss(struct peer_listener *listener, uint32_t node);
 void call_serve(struct peer_calls *calls, const struct call_origin *origin, struct bytes body,
                 uint64_t wait_ns);
 
+/* ---- supplied by peer/previous, for the nodes of release 0.10.0 ---- */
+void previous_calls_open(struct peer_node *self);
+void previous_calls_close(struct peer_node *self);
+/* previous_call_send - as call_send. */
+int previous_call_send(struct peer_node *self, uint32_t node, enum peer_service service,
+                       uint64_t id, struct bytes body, uint64_t wait_ns);
+
 #endif

@@ -20,8 +20,7 @@ void
 peer_serve(struct peer_node *self, enum peer_service service, peer_service_fn *handler, void *arg,
            struct skein_scope *scope)
 {
-    skein_assert(skein_shard_index() == self->home && handler);
-    skein_assert((scope == NULL) == (call_delivery(service) == PEER_ONE_WAY));
+    skein_assert(skein_shard_index() == self->home && handler && scope);
     self->calls->handlers[service] = (struct call_handler){handler, arg, scope};
 }
 
@@ -49,11 +48,18 @@ free_served(struct served *served)
     mem_free(served);
 }
 
+static bool
+wants_reply(const struct call_origin *origin)
+{
+    return origin->id != 0;
+}
+
 static void
 send_error(struct peer_calls *calls, const struct call_origin *origin, int status)
 {
     /* If even this is lost, the caller times out. */
-    (void)origin->send_reply(calls->shard, origin, status, (struct bytes){0});
+    if (wants_reply(origin))
+        (void)origin->send_reply(calls->shard, origin, status, (struct bytes){0});
 }
 
 /* **Returns** the status of the reply. */
@@ -80,8 +86,9 @@ serve_main(void *arg)
     struct wire_writer reply = {0};
     int status = run(served, &reply);
     /* If the queue has no space for the body, an error saves the caller from waiting in vain. */
-    if (status == 0 && origin->send_reply(served->calls->shard, origin, 0,
-                                          bytes_borrow(reply.data, reply.count)) < 0)
+    if (status == 0 && wants_reply(origin) &&
+        origin->send_reply(served->calls->shard, origin, 0, bytes_borrow(reply.data, reply.count)) <
+            0)
         status = -SKEIN_EUNKNOWN;
     if (status < 0)
         send_error(served->calls, origin, status);
@@ -91,9 +98,11 @@ serve_main(void *arg)
 
 /* **Returns** 0, or why the request is refused. */
 static int
-check(const struct peer_calls *calls, enum peer_service service, size_t body_bytes)
+check(const struct peer_calls *calls, const struct call_origin *origin, size_t body_bytes)
 {
-    if (service >= PEER_SERVICE_END || call_delivery(service) == PEER_ONE_WAY)
+    const enum peer_service service = origin->service;
+    if (service >= PEER_SERVICE_END ||
+        wants_reply(origin) == (call_delivery(service) == PEER_ONE_WAY))
         return -SKEIN_EPROTO;
     if (body_bytes > call_bytes_max(service))
         return -SKEIN_ETOOBIG;
@@ -128,28 +137,11 @@ begin(struct peer_calls *calls, const struct call_origin *origin, struct bytes b
     return -SKEIN_EBUSY;
 }
 
-static void
-serve_one_way(struct peer_calls *calls, const struct call_origin *origin, struct bytes body)
-{
-    const enum peer_service service = origin->service;
-    if (service >= PEER_SERVICE_END || call_delivery(service) != PEER_ONE_WAY ||
-        body.count > call_bytes_max(service))
-        return;
-    const struct call_handler *handler = &calls->handlers[service];
-    const struct peer_request request = {service, origin->node, body, SKEIN_NEVER};
-    if (handler->fn)
-        (void)handler->fn(handler->arg, &request, NULL);
-}
-
 void
 call_serve(struct peer_calls *calls, const struct call_origin *origin, struct bytes body,
            uint64_t wait_ns)
 {
-    if (origin->id == 0) {
-        serve_one_way(calls, origin, body);
-        return;
-    }
-    int rc = check(calls, origin->service, body.count);
+    int rc = check(calls, origin, body.count);
     if (rc == 0)
         rc = begin(calls, origin, body, wait_ns);
     if (rc < 0)

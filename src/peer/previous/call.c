@@ -16,7 +16,8 @@
  * 3. PEER_OPERATION_STEP, as a side message whose JSON has the id: {"ask":ID,...} is answered by
  *    {"status":...,"answer":ID}.
  *
- * 4. PEER_NEWS is any other JSON in a side message, and PEER_DEPARTURE is u8 0xff | u8 kind.
+ * 4. PEER_NEWS is any other JSON in a side message (news.c), and PEER_DEPARTURE is
+ *    u8 0xff | u8 kind.
  *
  * A side message travels on the link:  u8 13 | 16 bytes cluster id | at most 64 KiB
  */
@@ -27,9 +28,7 @@
 
 #include "base/amount.h"
 #include "base/mem.h"
-#include "peer/call/internal.h"
-#include "peer/previous_call.h"
-#include "peer/previous_report.h"
+#include "peer/previous/internal.h"
 #include "skein/error.h"
 #include "skein/trace.h"
 
@@ -58,11 +57,6 @@ struct partial {
     struct wire_writer bytes; /* the kind, and then the pieces */
 };
 
-struct previous_calls {
-    struct partial *partials;
-    size_t partial_count, partial_capacity;
-};
-
 void
 previous_calls_open(struct peer_node *self)
 {
@@ -85,6 +79,13 @@ after(struct bytes data, size_t count)
     return bytes_borrow(data.data + count, data.count - count);
 }
 
+static bool
+has_at(struct bytes text, size_t at, const char *word)
+{
+    return at <= text.count && strlen(word) <= text.count - at &&
+           memcmp(text.data + at, word, strlen(word)) == 0;
+}
+
 /* ---- side messages ---- */
 
 static bool
@@ -93,8 +94,8 @@ has_side(const struct peer_node *self, uint32_t node)
     return self->cluster_id && self->link->ops->connected(self->link, node);
 }
 
-static int
-send_side(struct peer_node *self, uint32_t node, struct bytes first, struct bytes rest)
+int
+previous_side_send(struct peer_node *self, uint32_t node, struct bytes first, struct bytes rest)
 {
     struct wire_writer out = {0};
     if (first.count + rest.count > SIDE_BYTES_MAX)
@@ -175,7 +176,14 @@ take_partition_call(struct peer_node *self, const struct peer_head *head, struct
     const struct call_origin origin = {
         head->from, head->subject == ASK ? service_numbered(message.data[at]) : PEER_OPERATION,
         wire_load(message.data, 8), (uint32_t)wire_load(message.data + 8, 2), send_partition_reply};
-    call_serve(self->calls, &origin, after(message, at + 1), wire_load(message.data + 41, 8));
+    const struct bytes request = after(message, at + 1);
+    if (origin.service == PEER_OPERATION && has_at(request, 0, "{\"news\":") &&
+        peer_is_serving(self, PEER_OPERATION)) {
+        previous_news_relay(self, head->from, request);
+        (void)send_partition_reply(self->calls->shard, &origin, 0, (struct bytes){0});
+    } else {
+        call_serve(self->calls, &origin, request, wire_load(message.data + 41, 8));
+    }
     return true;
 }
 
@@ -188,6 +196,8 @@ take_partition_reply(struct peer_node *self, const struct peer_head *head, struc
     int status = -(int)wire_load(message.data + 8, 2);
     if (status == -SKEIN_ENOTLEADER || status == -SKEIN_ECLOSED)
         status = -ESHUTDOWN;
+    if (status == 0 && head->subject == DIRECTORY)
+        self->previous_calls->member = head->from;
     /* Most replies of the directory belong to the partitions' own calls. */
     if (pending_find(&self->calls->pending, id))
         call_take_reply(self->calls, head->from, PEER_OPERATION, id, status,
@@ -211,7 +221,7 @@ send_frames(struct peer_shard *shard, uint32_t node, uint8_t kind, uint64_t id, 
         struct bytes piece =
             bytes_borrow(at ? body.data + at : body.data, amount_min(body.count - at, PIECE_BYTES));
         wire_store(head + 14, at, 4);
-        rc = is_member ? send_side(shard->node, node, first, piece)
+        rc = is_member ? previous_side_send(shard->node, node, first, piece)
                        : peer_send_apart(shard, node, &note, first, piece, false);
         at += piece.count;
     } while (rc == 0 && at < body.count);
@@ -278,13 +288,6 @@ take_frame(struct peer_node *self, uint32_t from, struct bytes frame)
 #define JSON_END "}\n"
 
 static bool
-has_at(struct bytes text, size_t at, const char *word)
-{
-    return at <= text.count && strlen(word) <= text.count - at &&
-           memcmp(text.data + at, word, strlen(word)) == 0;
-}
-
-static bool
 is_digit(uint8_t c)
 {
     return c >= '0' && c <= '9';
@@ -305,7 +308,7 @@ send_json_call(struct peer_node *self, uint32_t node, uint64_t id, struct bytes 
     char first[48];
     int count = snprintf(first, sizeof first, ASK_KEY "%" PRIu64 ",", id);
     skein_assert(has_at(object, 0, "{\""));
-    return send_side(self, node, bytes_borrow(first, (size_t)count), after(object, 1));
+    return previous_side_send(self, node, bytes_borrow(first, (size_t)count), after(object, 1));
 }
 
 static int
@@ -316,9 +319,9 @@ send_json_answer(struct peer_shard *shard, const struct call_origin *to, int sta
     if (status != 0 || !has_at(object, object.count - strlen(JSON_END), JSON_END))
         return 0;
     int count = snprintf(last, sizeof last, ANSWER_KEY "%" PRIu64 JSON_END, to->id);
-    return send_side(shard->node, to->node,
-                     bytes_borrow(object.data, object.count - strlen(JSON_END)),
-                     bytes_borrow(last, (size_t)count));
+    return previous_side_send(shard->node, to->node,
+                              bytes_borrow(object.data, object.count - strlen(JSON_END)),
+                              bytes_borrow(last, (size_t)count));
 }
 
 static void
@@ -346,9 +349,9 @@ previous_call_send(struct peer_node *self, uint32_t node, enum peer_service serv
     if (service == PEER_OPERATION_STEP)
         return send_json_call(self, node, id, body);
     if (service == PEER_NEWS)
-        return send_side(self, node, body, (struct bytes){0});
+        return previous_news_send(self, node, body);
     if (service == PEER_DEPARTURE)
-        return send_side(self, node, bytes_borrow(&tag, 1), body);
+        return previous_side_send(self, node, bytes_borrow(&tag, 1), body);
     return -SKEIN_EPROTO;
 }
 
@@ -390,6 +393,6 @@ previous_side_take(struct peer_node *self, uint32_t from, struct bytes message)
     } else if (has_at(body, 0, STATUS_KEY)) {
         take_json_answer(self, from, body);
     } else {
-        call_serve(self->calls, &(struct call_origin){from, PEER_NEWS}, body, 0);
+        previous_news_take(self, from, body);
     }
 }

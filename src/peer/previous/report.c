@@ -12,12 +12,10 @@
  *
  *      u64 writable ... u8 flags | u16 percent | u64 held | u64 limit | u64 memory | u64 disk
  */
-#include "base/amount.h"
 #include "base/units.h"
-#include "peer/node.h"
-#include "peer/previous_call.h"
-#include "peer/previous_report.h"
+#include "peer/previous/internal.h"
 #include "peer/report/internal.h"
+#include "peer/table/entry.h"
 #include "skein/json.h"
 
 /* ---- 1. JSON ---- */
@@ -115,8 +113,7 @@ read_figure(struct node_report *report, enum figure figure, struct skein_json_va
 }
 
 void
-previous_report_take_json(struct reports *reports, uint32_t node, struct bytes text,
-                          struct report_timing timing)
+previous_report_take_json(struct reports *reports, uint32_t node, struct bytes text)
 {
     struct node_report figures = {0};
     struct skein_json_value object, item = {0};
@@ -128,10 +125,10 @@ previous_report_take_json(struct reports *reports, uint32_t node, struct bytes t
         if (skein_json_next(object, &item) && figure < FIGURE_COUNT)
             read_figure(&figures, figure, item);
     }
-    uint64_t repeat_ns =
-        timing.keep_alive_ns > SECOND_NS ? STATUS_KEEP_ALIVES * timing.keep_alive_ns : SECOND_NS;
+    const uint64_t keep_alive_ns = peer_table_profile(reports->node->table, node)->keep_alive_ns;
+    uint64_t repeat_ns = keep_alive_ns > SECOND_NS ? STATUS_KEEP_ALIVES * keep_alive_ns : SECOND_NS;
     (void)reports_keep(reports, REPORT_STATUS, node, &figures,
-                       reports_valid_ns(REPORT_STATUS, repeat_ns, timing.timeouts));
+                       reports_valid_ns(reports, REPORT_STATUS, node, repeat_ns));
     report_deinit(&figures);
 }
 
@@ -142,6 +139,15 @@ previous_report_take_json(struct reports *reports, uint32_t node, struct bytes t
 #define STORE_NOTE_TAG 2u
 #define STORE_NOTE_BYTES 10u
 #define NOTE_REPEAT_NS SECOND_NS
+
+static bool
+has_map(struct peer_table *table)
+{
+    peer_table_lock(table);
+    const bool has_list = table->cluster_epoch != 0;
+    peer_table_unlock(table);
+    return has_list;
+}
 
 /* The store and a service each ignore the other's note, so both are sent. */
 static bool
@@ -157,15 +163,46 @@ send_notes(struct reports *reports, uint32_t node)
            peer_send_apart(shard, node, &head, bytes_borrow(&own.reasons, 1), none, false) == 0;
 }
 
-void
-previous_report_take_shortage(struct reports *reports, uint32_t from,
-                              struct shortage_report shortage, struct report_timing timing)
+static void
+take_shortage(struct reports *reports, uint32_t from, struct shortage_report shortage,
+              uint64_t repeat_ns)
 {
     struct node_report figures = {0};
-    uint64_t repeat_ns = amount_max(timing.keep_alive_ns, NOTE_REPEAT_NS);
     shortage_to_report(shortage, &figures);
     (void)reports_keep(reports, REPORT_SHORTAGE, from, &figures,
-                       reports_valid_ns(REPORT_SHORTAGE, repeat_ns, timing.timeouts));
+                       reports_valid_ns(reports, REPORT_SHORTAGE, from, repeat_ns));
+}
+
+static bool
+is_previous_member(struct replica_link *link, uint32_t node)
+{
+    return link->node && link->ops->is_previous && link->ops->is_previous(link, node);
+}
+
+struct shortage_report
+previous_status_shortage(struct replica_link *link, uint32_t node)
+{
+    if (!is_previous_member(link, node))
+        return (struct shortage_report){0};
+    return shortage_published(link->node->reports);
+}
+
+uint32_t
+previous_status_version(struct replica_link *link)
+{
+    const uint64_t version = link->node ? link->node->reports->versions[REPORT_SHORTAGE] : 0;
+    const struct peer_entry *entry = version ? peer_table_first(link->node->table) : NULL;
+    while (entry && !is_previous_member(link, entry->node))
+        entry = peer_entry_next(entry);
+    return entry ? (uint32_t)version : 0;
+}
+
+void
+previous_status_take(struct replica_link *link, uint32_t from, struct shortage_report told)
+{
+    if (is_previous_member(link, from))
+        take_shortage(link->node->reports, from, told,
+                      peer_table_profile(link->node->table, from)->keep_alive_ns);
 }
 
 void
@@ -181,14 +218,16 @@ previous_report_take_note(struct reports *reports, uint32_t from, struct bytes n
         shortage = (struct shortage_report){note.data[1], wire_load(note.data + 2, 8)};
     else
         shortage.reasons = note.data[0];
-    previous_report_take_shortage(reports, from, shortage, (struct report_timing){0});
+    take_shortage(reports, from, shortage, NOTE_REPEAT_NS);
 }
 
 bool
 previous_report_send(struct reports *reports, enum report_section section, uint32_t node)
 {
     skein_assert(section != REPORT_SPACE);
-    return section == REPORT_STATUS ? send_json(reports, node) : send_notes(reports, node);
+    if (section == REPORT_STATUS)
+        return send_json(reports, node);
+    return !has_map(reports->node->table) || send_notes(reports, node);
 }
 
 /* ---- 3. space ---- */
@@ -244,6 +283,6 @@ previous_space_take_rest(struct reports *reports, uint32_t from, uint64_t first,
     if (!wire_done(in))
         return false;
     (void)reports_keep(reports, REPORT_SPACE, from, &figures,
-                       reports_valid_ns(REPORT_SPACE, SECOND_NS, (struct timeouts){0}));
+                       reports_valid_ns(reports, REPORT_SPACE, from, SECOND_NS));
     return true;
 }

@@ -42,6 +42,7 @@ struct reports {
     uint32_t process;
     uint64_t sequence;                       /* of the last message that this node has made */
     uint64_t versions[REPORT_SECTION_COUNT]; /* raised by each change of a STEADY figure */
+    uint64_t next_offer_ns;                  /* shortage.c */
     /* The first entry is this node's. Other shards read `count`, and then that many entries. */
     _Atomic uint32_t count;
     struct report_entry *entries[REPORTS_NODE_COUNT_MAX];
@@ -51,12 +52,17 @@ struct reports {
  * them out of @figures. **Returns** whether a STEADY figure has changed. */
 bool reports_keep(struct reports *reports, enum report_section section, uint32_t node,
                   struct node_report *figures, uint64_t valid_ns);
-/* reports_valid_ns - how long a section that is repeated every @repeat_ns stays valid. */
-uint64_t reports_valid_ns(enum report_section section, uint64_t repeat_ns,
-                          struct timeouts timeouts);
+/* reports_valid_ns - how long a section stays valid that this node and @node repeat every
+ * @repeat_ns. @node is 0 if the reader is not known. */
+uint64_t reports_valid_ns(const struct reports *reports, enum report_section section, uint32_t node,
+                          uint64_t repeat_ns);
 
 /* shortage_of_report, shortage_to_report - convert the section REPORT_SHORTAGE. */
 struct shortage_report shortage_of_report(const struct node_report *report);
 void shortage_to_report(struct shortage_report shortage, struct node_report *report);
+
+/* previous_report_send - send this node's @section to a @node of release 0.10.0; peer/previous
+ * supplies it. **Returns** whether it was sent. */
+bool previous_report_send(struct reports *reports, enum report_section section, uint32_t node);
 
 #endif

@@ -12,8 +12,9 @@
  */
 #include "base/amount.h"
 #include "peer/durations.h"
+#include "peer/liveness/peer_table.h"
 #include "peer/node.h"
-#include "peer/previous_report.h"
+#include "peer/profile.h"
 #include "peer/report/internal.h"
 #include "skein/shard.h"
 
@@ -141,8 +142,9 @@ reports_node_at(const struct reports *reports, uint32_t place)
 /* ---- intervals ---- */
 
 static uint64_t
-repeat_ns_of(const struct reports *reports, enum report_section section, uint64_t keep_alive_ns)
+repeat_ns_of(const struct reports *reports, enum report_section section, uint32_t node)
 {
+    const uint64_t keep_alive_ns = peer_table_profile(reports->node->table, node)->keep_alive_ns;
     if (section == REPORT_SHORTAGE && shortage_published(reports).reasons)
         return PEER_SHORTAGE_NS;
     if (section == REPORT_SHORTAGE)
@@ -154,21 +156,21 @@ repeat_ns_of(const struct reports *reports, enum report_section section, uint64_
 /* A section outlasts a repeat that is late. A shortage gets twice as long, because its expiry lifts
  * the limits that protect its node. */
 uint64_t
-reports_valid_ns(enum report_section section, uint64_t repeat_ns, struct timeouts timeouts)
+reports_valid_ns(const struct reports *reports, enum report_section section, uint32_t node,
+                 uint64_t repeat_ns)
 {
-    uint64_t late_ns = timeouts_ns(timeouts, TIMEOUT_COMMIT);
+    uint64_t late_ns = peer_table_timeout_ns(reports->node->table, node, TIMEOUT_COMMIT);
     return repeat_ns + (section == REPORT_SHORTAGE ? 2 * late_ns : late_ns);
 }
 
 /* ---- sending ---- */
 
-bool
+void
 reports_publish(struct reports *reports, enum report_section section, struct node_report *figures)
 {
-    uint64_t valid_ns = reports_valid_ns(section, PEER_KEEP_ALIVE_NS, (struct timeouts){0});
-    bool has_changed = reports_keep(reports, section, reports->node->number, figures, valid_ns);
-    reports->versions[section] += has_changed;
-    return has_changed;
+    uint64_t valid_ns = reports_valid_ns(reports, section, 0, PEER_KEEP_ALIVE_NS);
+    if (reports_keep(reports, section, reports->node->number, figures, valid_ns))
+        reports->versions[section]++;
 }
 
 static void
@@ -183,10 +185,9 @@ put_section(struct reports *reports, enum report_section section, uint64_t valid
 }
 
 void
-reports_attach(struct reports *reports, enum report_section section, struct timeouts timeouts,
-               struct wire_writer *out)
+reports_attach(struct reports *reports, enum report_section section, struct wire_writer *out)
 {
-    put_section(reports, section, reports_valid_ns(section, PEER_KEEP_ALIVE_NS, timeouts), out);
+    put_section(reports, section, reports_valid_ns(reports, section, 0, PEER_KEEP_ALIVE_NS), out);
 }
 
 static bool
@@ -217,14 +218,13 @@ is_empty(const struct node_report *report, enum report_section section)
 }
 
 void
-reports_offer(struct reports *reports, enum report_section section, uint32_t node,
-              struct report_timing timing)
+reports_offer(struct reports *reports, enum report_section section, uint32_t node)
 {
     if (node == reports->node->number || reports->versions[section] == 0)
         return;
     struct section_told *told = &use_entry(reports, node)->told[section];
     uint64_t now_ns = skein_now_ns();
-    uint64_t repeat_ns = repeat_ns_of(reports, section, timing.keep_alive_ns);
+    uint64_t repeat_ns = repeat_ns_of(reports, section, node);
     bool is_repeat = told->version == reports->versions[section];
     /* The last message's validity was based on the interval of that time. */
     if (is_repeat &&
@@ -236,7 +236,7 @@ reports_offer(struct reports *reports, enum report_section section, uint32_t nod
     bool has_figures = !is_empty(&reports->entries[0]->report, section);
     if (!has_figures && now_ns >= told->until_ns)
         return;
-    uint64_t valid_ns = reports_valid_ns(section, repeat_ns, timing.timeouts);
+    uint64_t valid_ns = reports_valid_ns(reports, section, node, repeat_ns);
     if (!send_section(reports, section, node, valid_ns))
         return;
     told->version = reports->versions[section];

@@ -2,13 +2,12 @@
 /* Goal: node 2 knows what node 1 reports, over a network that the test plays. It never goes back to
  * older figures, forgets those of a dead node, and costs nothing while there is nothing to say. */
 #include "base/prng.h"
-#include "peer/node.h"
-#include "peer/previous_call.h"
-#include "peer/previous_report.h"
+#include "peer/previous/internal.h"
+#include "peer/table/entry.h"
 #include "tests/support/clock_cases.h"
 
-#define QUIET ((struct report_timing){.keep_alive_ns = 15 * SECOND_NS})
-#define USUAL ((struct report_timing){0})
+#define QUIET (15 * SECOND_NS)
+#define USUAL SECOND_NS
 #define TEXT(text) bytes_borrow(text, sizeof(text) - 1)
 
 static struct {
@@ -18,6 +17,7 @@ static struct {
     struct peer_listener *listeners[3];
     enum peer_way way;
     bool is_member;
+    struct peer_table *table; /* of both nodes */
     struct bytes flying[4096];
     size_t flying_count, sent_count;
 } t;
@@ -91,6 +91,34 @@ is_connected(struct replica_link *link, uint32_t node)
 }
 
 static bool
+is_previous(struct replica_link *link, uint32_t node)
+{
+    return t.is_member && t.way == PEER_WAY_PREVIOUS;
+}
+
+static void
+keep_alive(uint64_t keep_alive_ns)
+{
+    for (uint32_t node = 1; node <= 2; node++)
+        peer_table_edit_profile(t.table, node)->keep_alive_ns = keep_alive_ns;
+}
+
+static const struct replica_peer *
+node_at(const void *unused, uint32_t index, bool *out_is_removed)
+{
+    static const struct replica_peer nodes[] = {{.node = 1}, {.node = 2}, {.node = 3}};
+    *out_is_removed = index == 2;
+    return &nodes[index];
+}
+
+/* The cluster has the nodes 1 and 2, and has had node 3. */
+static void
+list_cluster(void)
+{
+    peer_table_set_cluster(t.table, &(struct peer_cluster){1, 3, node_at});
+}
+
+static bool
 take(uint32_t from, struct bytes message)
 {
     struct wire_reader in = wire_reader_of(message.data, message.count);
@@ -123,18 +151,22 @@ is_flying(size_t place, struct bytes wanted)
 static void
 around(clock_case_fn *body)
 {
-    static const struct replica_link_ops ops = {.connected = is_connected};
+    static const struct replica_link_ops ops = {.connected = is_connected,
+                                                .is_previous = is_previous};
     memset(&t, 0, sizeof t);
     t.link.ops = &ops;
+    t.link.node = &t.nodes[1];
     t.way = PEER_WAY_CURRENT;
+    t.table = peer_table_open(1, "", 0, NULL, false);
     for (uint32_t i = 1; i <= 2; i++)
-        t.nodes[i] = (struct peer_node){.link = &t.link, .number = i};
-    t.sender = reports_open(&t.nodes[1]);
+        t.nodes[i] = (struct peer_node){.link = &t.link, .table = t.table, .number = i};
+    t.sender = t.nodes[1].reports = reports_open(&t.nodes[1]);
     t.receiver = reports_open(&t.nodes[2]);
     body();
     land_all(false);
     reports_close(t.sender);
     reports_close(t.receiver);
+    peer_table_close(t.table);
 }
 
 /* ---- the sender ---- */
@@ -146,16 +178,17 @@ publish(int64_t keys, int64_t memory_bytes)
     report_put_number(&figures, FIGURE_KEYS, keys);
     report_put_number(&figures, FIGURE_MEMORY_BYTES, memory_bytes);
     report_put_text(&figures, FIGURE_ZONE, "z");
-    (void)reports_publish(t.sender, REPORT_STATUS, &figures);
+    reports_publish(t.sender, REPORT_STATUS, &figures);
 }
 
 /* Offers @section ten times a second. Returns the number of messages. */
 static size_t
-offer_for(uint64_t seconds, enum report_section section, struct report_timing timing)
+offer_for(uint64_t seconds, enum report_section section, uint64_t keep_alive_ns)
 {
     size_t before = t.sent_count;
+    keep_alive(keep_alive_ns);
     for (uint64_t i = 0; i < 10 * seconds; i++) {
-        reports_offer(t.sender, section, 2, timing);
+        reports_offer(t.sender, section, 2);
         land_all(true);
         sleep_ms(100);
     }
@@ -174,7 +207,7 @@ static void
 a_cut_message_changes_nothing(void)
 {
     publish(7, 300);
-    reports_offer(t.sender, REPORT_STATUS, 2, USUAL);
+    reports_offer(t.sender, REPORT_STATUS, 2);
     for (size_t count = 0; count < t.flying[0].count; count++)
         EXPECT(!take(1, bytes_borrow(t.flying[0].data, count)));
     EXPECT(!reports_last(t.receiver, REPORT_STATUS, 1));
@@ -231,7 +264,7 @@ quiet_nodes_send_only_changes(void)
 
     /* A new process of the receiver knows nothing. */
     struct wire_writer out = {0};
-    reports_attach(t.receiver, REPORT_SPACE, (struct timeouts){0}, &out);
+    reports_attach(t.receiver, REPORT_SPACE, &out);
     struct wire_reader in = wire_reader_of(out.data, out.count);
     EXPECT(reports_take(t.sender, 2, &in) && offer_for(1, REPORT_STATUS, QUIET) > 0);
     wire_writer_deinit(&out);
@@ -246,9 +279,11 @@ is_not_node(const void *excluded, uint32_t node)
 static void
 a_shortage_lasts_while_it_is_repeated(void)
 {
-    EXPECT(!shortage_publish(t.sender, (struct shortage_report){0}));
+    list_cluster();
+    shortage_publish(t.sender, (struct shortage_report){0});
     EXPECT(offer_for(5, REPORT_SHORTAGE, USUAL) == 0);
-    EXPECT(shortage_publish(t.sender, (struct shortage_report){SHORT_OF_DISK, 99}));
+    shortage_publish(t.sender, (struct shortage_report){SHORT_OF_DISK, 99});
+    EXPECT(t.sent_count == 1); /* at once, and not to the node that was removed */
     EXPECT(offer_for(10, REPORT_SHORTAGE, QUIET) >= 20);
     const struct short_node worst = shortage_worst(t.receiver, NULL, NULL);
     EXPECT(worst.reasons == SHORT_OF_DISK && worst.node == 1);
@@ -266,8 +301,7 @@ a_shortage_lasts_while_it_is_repeated(void)
 
     /* The end of a shortage is repeated if it is lost, but not for ever. */
     EXPECT(offer_for(1, REPORT_SHORTAGE, USUAL) > 0);
-    EXPECT(shortage_publish(t.sender, (struct shortage_report){0}));
-    reports_offer(t.sender, REPORT_SHORTAGE, 2, USUAL);
+    shortage_publish(t.sender, (struct shortage_report){0});
     land_all(false);
     EXPECT(offer_for(2, REPORT_SHORTAGE, USUAL) == 1);
     EXPECT(shortage_worst(t.receiver, NULL, NULL).reasons == 0);
@@ -298,7 +332,7 @@ losses_and_delays_heal(void)
         for (int step = 0; step < 200; step++) {
             publish(keys += prng_below(&prng, 4) == 0, step);
             t.way = prng_below(&prng, 8) ? PEER_WAY_CURRENT : PEER_WAY_NONE;
-            reports_offer(t.sender, REPORT_STATUS, 2, USUAL);
+            reports_offer(t.sender, REPORT_STATUS, 2);
             if (t.flying_count > 0 && prng_below(&prng, 3) == 0)
                 land(prng_below(&prng, t.flying_count), prng_below(&prng, 4) != 0);
             int64_t now = report_number(reports_last(t.receiver, REPORT_STATUS, 1), FIGURE_KEYS);
@@ -322,12 +356,20 @@ the_last_release_gets_json_and_notes(void)
     for (int64_t keys = 0; keys < 2; keys++) {
         t.is_member = keys == 0;
         publish(keys, -1);
-        reports_offer(t.sender, REPORT_STATUS, 2, USUAL);
+        reports_offer(t.sender, REPORT_STATUS, 2);
     }
     EXPECT(is_flying(0, TEXT("{\"report\":{\"keys\":0,\"zone\":\"z\"}}")));
     EXPECT(is_flying(1, TEXT("{\"news\":[{\"report\":{\"keys\":1,\"zone\":\"z\"}}]}")));
-    (void)shortage_publish(t.sender, (struct shortage_report){SHORT_OF_MEMORY, 9});
-    reports_offer(t.sender, REPORT_SHORTAGE, 2, USUAL);
+    /* Without a map, only the members' status messages have a shortage. */
+    t.is_member = true;
+    keep_alive(QUIET);
+    shortage_publish(t.sender, (struct shortage_report){SHORT_OF_MEMORY, 8});
+    EXPECT(t.flying_count == 2 && previous_status_shortage(&t.link, 2).room_bytes == 8);
+    EXPECT(previous_status_version(&t.link) != 0);
+    t.is_member = false;
+    EXPECT(previous_status_version(&t.link) == 0 && !previous_status_shortage(&t.link, 2).reasons);
+    list_cluster();
+    shortage_publish(t.sender, (struct shortage_report){SHORT_OF_MEMORY, 9});
     EXPECT(is_flying(2, TEXT("\2\1\x09\0\0\0\0\0\0\0")) && is_flying(3, TEXT("\1")));
 
     previous_report_take_note(t.receiver, 1, t.flying[2]);
@@ -338,8 +380,7 @@ the_last_release_gets_json_and_notes(void)
 
     previous_report_take_json(t.receiver, 1,
                               TEXT("{\"keys\":4,\"memory_bytes\":null,\"url\":\"a\\\"\",\"new\":1,"
-                                   "\"closed\":true,\"silent\":[3],\"uptime_seconds\":5}"),
-                              QUIET);
+                                   "\"closed\":true,\"silent\":[3],\"uptime_seconds\":5}"));
     sleep_ms(60000);
     const struct node_report *report = reports_current(t.receiver, REPORT_STATUS, 1);
     EXPECT(known(FIGURE_KEYS) == 4 && known(FIGURE_MEMORY_BYTES) == -1);
@@ -367,7 +408,7 @@ the_last_release_has_the_space_in_its_polls(void)
     EXPECT(report_number(report, FIGURE_SPARE_DISK_BYTES) == 4);
 
     struct node_report copy = *report; /* it has no texts */
-    (void)reports_publish(t.sender, REPORT_SPACE, &copy);
+    reports_publish(t.sender, REPORT_SPACE, &copy);
     previous_space_put_rest(t.sender, &out);
     previous_space_put_first(t.sender, &out);
     EXPECT(out.count == sizeof sample + 8 && memcmp(out.data, sample, sizeof sample) == 0);

@@ -1,8 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes the section REPORT_SHORTAGE of the nodes' reports. */
+/* Reads, writes and offers the section REPORT_SHORTAGE of the nodes' reports. */
 #include "base/amount.h"
+#include "peer/durations.h"
+#include "peer/node.h"
 #include "peer/report/internal.h"
+#include "peer/table/entry.h"
 #include "skein/shard.h"
+
+/* Near a limit, writes measure far more often than a repeat can be due. */
+#define OFFER_GAP_NS (PEER_REPORT_EARLY_NS / 2)
 
 struct shortage_report
 shortage_of_report(const struct node_report *report)
@@ -29,16 +35,33 @@ shortage_published(const struct reports *reports)
     return shortage_of_report(&reports->entries[0]->report);
 }
 
-bool
+void
+shortage_offer(struct reports *reports)
+{
+    struct peer_table *table = reports->node->table;
+    struct replica_link *link = reports->node->link;
+    if (reports->versions[REPORT_SHORTAGE] == 0 || skein_now_ns() < reports->next_offer_ns)
+        return;
+    reports->next_offer_ns = skein_deadline_in(OFFER_GAP_NS);
+    /* The link has a new member before the list of the cluster does. */
+    for (struct peer_entry *entry = peer_table_first(table); entry; entry = peer_entry_next(entry))
+        if (peer_table_listing(table, PEER_CLUSTER, entry->node, NULL) ||
+            link->ops->connected(link, entry->node))
+            reports_offer(reports, REPORT_SHORTAGE, entry->node);
+}
+
+void
 shortage_publish(struct reports *reports, struct shortage_report own)
 {
     /* Writes measure often, and rarely find a change. */
     const struct shortage_report before = shortage_published(reports);
-    if (own.reasons == before.reasons && own.room_bytes == before.room_bytes)
-        return false;
-    struct node_report figures = {0};
-    shortage_to_report(own, &figures);
-    return reports_publish(reports, REPORT_SHORTAGE, &figures);
+    if (own.reasons != before.reasons || own.room_bytes != before.room_bytes) {
+        struct node_report figures = {0};
+        shortage_to_report(own, &figures);
+        reports_publish(reports, REPORT_SHORTAGE, &figures);
+        reports->next_offer_ns = 0;
+    }
+    shortage_offer(reports);
 }
 
 static bool

@@ -204,12 +204,9 @@ exchange(struct shortage *shortage)
     struct reports *reports = shortage->options.reports;
     struct replica *root = shortage->options.root;
     const struct shortage_report own = {shortage->own, shortage_published(reports).room_bytes};
-    bool has_changed = shortage_publish(reports, own);
-    if (has_changed && root)
-        replica_offer_shortage(root);
+    shortage_publish(reports, own);
     shortage->in_root = root && shortage_worst(reports, replica_is_live_voter, root).reasons != 0;
-    if (shortage->options.on_look)
-        shortage->options.on_look(shortage, has_changed);
+    shortage->is_elsewhere = shortage_worst(reports, NULL, NULL).reasons != 0;
 }
 
 /* **Returns** when to look again. */

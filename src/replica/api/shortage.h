@@ -8,7 +8,7 @@
 /*
  * Decides when the writes to a user's state machine must not add data
  * (docs/design/storage.md). A node measures its own memory and disk, and hears of the other
- * voters' through peer/shortage.h. Partitions add the nodes that are no members of the root.
+ * voters' through peer/shortage.h.
  */
 
 /* In a shortage a longer command is refused untried, because its trial would take memory too. */
@@ -26,18 +26,17 @@ struct shortage_options {
     /* The user's callbacks, as in skein/node.h. Both may be NULL. */
     bool (*frees)(const void *command, size_t count);
     uint64_t (*count_bytes)(void *machine);
-    /* These two are for partitions, and may be NULL. on_look follows each measurement, and
-     * on_relief calls shortage_compact for each of their replicas. */
-    void (*on_look)(struct shortage *shortage, bool has_changed);
+    /* For partitions: call shortage_compact for each of their replicas. It may be NULL. */
     void (*on_relief)(struct shortage *shortage);
 };
 
 /* It begins zeroed. */
 struct shortage {
     struct shortage_options options;
-    /* These two are read on any shard. */
-    _Atomic uint8_t own;  /* one bit for each resource that this node lacks */
-    _Atomic bool in_root; /* another voter of the root is short */
+    /* These three are read on any shard. */
+    _Atomic uint8_t own;       /* one bit for each resource that this node lacks */
+    _Atomic bool in_root;      /* another voter of the root is short */
+    _Atomic bool is_elsewhere; /* any other node is short */
 
     bool is_started, is_stopping;
     uint32_t trial_count;     /* the calls of shortage_admit that are suspended */

@@ -58,12 +58,6 @@ replica_link_of(const struct replica *replica)
     return replica->host->link;
 }
 
-struct skein_quic *
-control_quic(const struct replica *replica)
-{
-    return link_secure_quic(replica->host->link);
-}
-
 const struct skein_public_key *
 control_own_key(const struct replica *replica)
 {

@@ -2,7 +2,7 @@
 /* Queues and handles the messages that arrive from the link. */
 #include "base/mem.h"
 #include "base/mutation.h"
-#include "peer/previous_call.h"
+#include "peer/previous/previous.h"
 #include "raft/catch_up.h"
 #include "raft/codec.h"
 #include "peer/message.h"

@@ -9,7 +9,7 @@
 #include "base/units.h"
 #include "obs/log.h"
 #include "peer/durations.h"
-#include "peer/previous_report.h"
+#include "peer/previous/previous.h"
 #include "replica/digest.h"
 #include "replica/upgrade/edition_raise.h"
 #include "replica/upgrade/upgrade.h"
@@ -74,14 +74,6 @@ knows(const struct host *host, const struct peer *peer, const struct peer_told *
            now->wall_ms < expected_ms + CLOCK_JUMP_MS && expected_ms < now->wall_ms + CLOCK_JUMP_MS;
 }
 
-/* Release 0.10.0 has a node's shortage in its status messages. */
-static bool
-is_previous(const struct host *host, const struct peer *peer)
-{
-    return reports_of(host->link) && host->link->ops->is_previous &&
-           host->link->ops->is_previous(host->link, peer->node);
-}
-
 /* Sends this node's status to @peer. With @only_news, it skips an unchanged status if the peer has
  * agreed to rare repeats. */
 static void
@@ -94,10 +86,9 @@ tell(struct host *host, struct peer *peer, bool only_news)
                                              .load = balance_told(host),
                                              .edition = edition_known(host),
                                              .wall_ms = trusted_own_ms(&host->steady_clock)};
-    if (is_previous(host, peer)) {
-        status_msg.shortage = shortage_published(reports_of(host->link)).reasons;
-        status_msg.room_bytes = shortage_published(reports_of(host->link)).room_bytes;
-    }
+    const struct shortage_report shortage = previous_status_shortage(host->link, peer->node);
+    status_msg.shortage = shortage.reasons;
+    status_msg.room_bytes = shortage.room_bytes;
     memcpy(status_msg.client_host, own->client_host, sizeof status_msg.client_host);
     status_msg.write_rate = host->room.own_rate;
     status_msg.sync_us = replica_sync_speed(host->groups[0]).median_us;
@@ -137,24 +128,6 @@ can_tell(struct host *host, const struct peer *peer)
            host->link->ops->connected(host->link, peer->node);
 }
 
-static struct report_timing
-timing_of(const struct host *host, const struct peer *peer)
-{
-    return (struct report_timing){replica_timeouts(host->groups[0]),
-                                  reach_status_gap_ns(host, peer)};
-}
-
-static void
-offer_shortage(struct host *host)
-{
-    struct reports *reports = reports_of(host->link);
-    for (uint32_t i = 0; reports && i < host->peer_count; i++) {
-        const struct peer *peer = peer_at(host, i);
-        if (can_tell(host, peer) && !is_previous(host, peer))
-            reports_offer(reports, REPORT_SHORTAGE, peer->node, timing_of(host, peer));
-    }
-}
-
 /*
  * Sends the status to the peers that have lost one of their two connections. If a peer's machine
  * has restarted, the other connection is dead too, which shows only when something is sent. An
@@ -183,7 +156,7 @@ status_msg_tick(struct host *host, uint64_t now_ns)
      * operator's change for up to a second, and a new peer's unknown clock would delay a new
      * leader's writes.
      */
-    uint32_t digest = reach_digest(host);
+    uint32_t digest = reach_digest(host) ^ previous_status_version(host->link);
     bool has_same_links = digest == host->status_msg.reach_digest;
     if (!is_due && has_same_links)
         return;
@@ -200,7 +173,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         if (can_tell(host, peer_at(host, i)))
             tell(host, peer_at(host, i), has_same_links);
     /* The driver repeats the shortage, because the fiber that measures it may wait for the disk. */
-    offer_shortage(host);
+    if (reports_of(host->link))
+        shortage_offer(reports_of(host->link));
 }
 
 /* Warns if this node's election timeout differs much from the leader's. A follower with a much
@@ -223,8 +197,10 @@ compare_timing(struct host *host, uint32_t from, const struct envelope_status_ms
 }
 
 static void
-note_profile(struct peer_profile *profile, const struct envelope_status_msg *status_msg)
+note_profile(struct peer_profile *profile, const struct envelope_status_msg *status_msg,
+             uint64_t keep_alive_ns)
 {
+    profile->keep_alive_ns = keep_alive_ns;
     profile->client_addr = status_msg->client;
     memcpy(profile->client_host, status_msg->client_host, sizeof profile->client_host);
     profile->links = status_msg->reach;
@@ -271,16 +247,15 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     if (news)
         edition_heard(host);
     if (host->nodes)
-        note_profile(peer_table_edit_profile(host->nodes, from), &status_msg);
+        note_profile(peer_table_edit_profile(host->nodes, from), &status_msg,
+                     reach_status_gap_ns(host, peer));
     peer->write_rate = status_msg.write_rate;
     peer->load = status_msg.load;
     peer->status_msg_ns = skein_now_ns();
     reach_note_met(host, peer);
-    if (is_previous(host, peer) && replica_is_live_voter(host->groups[0], from))
-        previous_report_take_shortage(
-            reports_of(host->link), from,
-            (struct shortage_report){status_msg.shortage, status_msg.room_bytes},
-            timing_of(host, peer));
+    if (replica_is_live_voter(host->groups[0], from))
+        previous_status_take(host->link, from,
+                             (struct shortage_report){status_msg.shortage, status_msg.room_bytes});
     if (peer->complains)
         sickness_on_complaint(host, peer->status_msg_ns);
 }
@@ -329,19 +304,6 @@ replica_client_format(struct replica *replica, uint32_t node, char out[REPLICA_P
     snprintf(place.host, sizeof place.host, "%s", replica_client_host(replica, node));
     out[0] = '\0';
     return place.addr.port ? replica_place_format(&place, out) : out;
-}
-
-void
-replica_offer_shortage(struct replica *replica)
-{
-    struct host *host = replica->host;
-    offer_shortage(host);
-    for (uint32_t i = 0; i < host->peer_count; i++) {
-        if (!is_previous(host, peer_at(host, i)))
-            continue;
-        host->status_msg.next_ns = 0;
-        driver_signal(host);
-    }
 }
 
 /* Returns whether @peer counts as up. It allows extra time, because once a peer counts as down,

@@ -18,15 +18,6 @@ reach_status_gap_ns(const struct host *host, const struct peer *peer)
     return peer->told.is_quiet ? timeout_keep_alive_ns(host->options.tick_ns) : PEER_KEEP_ALIVE_NS;
 }
 
-uint64_t
-replica_keep_alive_ns(const struct replica *replica, uint32_t node)
-{
-    const struct peer *peer = host_peer(replica->host, node);
-    if (node == replica->host->options.node)
-        return timeout_keep_alive_ns(replica->host->options.tick_ns);
-    return peer ? reach_status_gap_ns(replica->host, peer) : PEER_KEEP_ALIVE_NS;
-}
-
 static uint64_t
 lapse_ns(const struct host *host, const struct peer *peer)
 {

@@ -303,7 +303,7 @@ is_up(const struct feed_follower *base, uint32_t node)
 static uint64_t
 await_answer(const struct feed_follower *base, uint32_t node, uint64_t since_ns)
 {
-    struct peer_table *table = kv_fanout_peer_table(follower_of(base)->server);
+    struct peer_table *table = link_peer_table(follower_of(base)->server->options.link);
     return peer_table_is_silent(table, node) ? 0 : peer_table_await(table, node, since_ns);
 }
 

@@ -418,8 +418,7 @@ tell_shortage(struct skein_partitions *node)
 {
     struct partition_shard *shard = partition_api_shard(node);
     partition_api_unwatch_shortage(node); /* it would withdraw the shortage */
-    bool has_changed = shortage_publish(reports_of(partition_shard_options(shard)->link), told);
-    partition_offer_shortage(shard, 0, has_changed);
+    shortage_publish(reports_of(partition_shard_options(shard)->link), told);
 }
 
 /* A node's shortage reaches the map's nodes, and lasts until it is withdrawn or its node is gone.

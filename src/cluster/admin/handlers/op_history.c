@@ -7,7 +7,6 @@
 
 #include "cluster/admin/places.h"
 #include "cluster/history/keeper.h"
-#include "cluster/partition/timeouts.h"
 
 #define HOLD_SECONDS_DEFAULT 86400
 
@@ -108,8 +107,7 @@ update_records(const struct skein_admin *admin)
 {
     if (admin_is_witness(admin) || (admin->replica && !control_figures(admin->replica).leader))
         return false;
-    uint64_t deadline_ns =
-        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER);
+    uint64_t deadline_ns = admin_deadline(admin, TIMEOUT_ANSWER);
     return root_access_sync(admin->root, deadline_ns) == 0;
 }
 

@@ -314,8 +314,7 @@ ask_leaders(struct admin_call *call, uint32_t node, bool only_node, int partitio
 static bool
 is_data_node(const struct admin_subject *subject, uint32_t number)
 {
-    const struct partition_map *map =
-        subject->partitions ? partition_shard_map(subject->partitions) : NULL;
+    const struct partition_map *map = partition_shard_map(subject->partitions);
     const struct partition_node *node = map ? partition_map_node(map, number) : NULL;
     return node && !(node->flags & (PARTITION_NODE_ROOT | PARTITION_NODE_GONE));
 }

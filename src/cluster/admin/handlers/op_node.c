@@ -5,7 +5,6 @@
 
 #include "cluster/admin/internal.h"
 #include "cluster/partition/report/replica_reports.h"
-#include "cluster/partition/timeouts.h"
 #include "http/json.h"
 #include "http/server/main.h"
 #include "replica/inspect.h"
@@ -148,8 +147,7 @@ admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *
 {
     bool walks = skein_now_ns() >= *next_walk_ns;
     bool ok = run_checks(admin, true, walks, checks);
-    const struct partition_map *map =
-        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    const struct partition_map *map = partition_shard_map(admin->partitions);
     if (!ok)
         *next_walk_ns = 0;
     else if (walks && map)
@@ -163,8 +161,7 @@ admin_get_health(struct admin_call *call)
     bool live = admin_health(call->admin, false, checks);
     json_array_clear(checks);
     bool ready = admin_health(call->admin, true, checks);
-    uint64_t unit_ns =
-        timeouts_ns(node_timeouts(call->admin->replica, call->admin->partitions), TIMEOUT_ANSWER);
+    uint64_t unit_ns = timeouts_ns(admin_timeouts(call->admin), TIMEOUT_ANSWER);
     admin_reply(call, json_pack("{s:b,s:b,s:o,s:I}", "live", live, "ready", ready, "checks", checks,
                                 "timeout_unit_ms", (json_int_t)(unit_ns / MS_NS)));
 }

@@ -293,8 +293,7 @@ void
 admin_report_settings(struct skein_admin *admin, struct node_report *report)
 {
     struct skein_config *config = admin->options.config;
-    const struct partition_map *map =
-        admin->partitions ? partition_shard_map(admin->partitions) : NULL;
+    const struct partition_map *map = partition_shard_map(admin->partitions);
     if (!config)
         return;
     json_t *uniform = json_array();

@@ -49,17 +49,11 @@ run_job(struct job *job, job_fn *work)
     return partition_visit(partition_shard_host(admin->partitions), job->group, work, job);
 }
 
-static struct partition_map *
-map_of(const struct skein_admin *admin)
-{
-    return admin->partitions ? partition_shard_map(admin->partitions) : NULL;
-}
-
 /* The lowest group from @from on that this node should have; -1 if there is none. */
 static int64_t
 next_group(const struct skein_admin *admin, int64_t from)
 {
-    const struct partition_map *map = map_of(admin);
+    const struct partition_map *map = partition_shard_map(admin->partitions);
     int64_t next = -1;
     if (from < admin->group_count)
         return from;
@@ -77,12 +71,14 @@ reply_from_group(struct admin_call *call, int64_t group, job_fn *work)
     const struct skein_admin *admin = call->admin;
     struct job job = {call, (uint32_t)group};
     bool names_partition = json_object_get(call->args, "partition") != NULL;
-    int rc = names_partition && !map_of(admin) ? -SKEIN_ENOTFOUND : run_job(&job, work);
+    int rc = names_partition && !partition_shard_map(admin->partitions) ? -SKEIN_ENOTFOUND
+                                                                        : run_job(&job, work);
     if (rc == 0)
         admin_reply(call, job.result);
     else if (rc != -SKEIN_ENOTFOUND)
         admin_fail_with(call, -SKEIN_EBUSY, "");
-    else if (names_partition || (map_of(admin) && group >= map_of(admin)->home_count))
+    else if (names_partition || (partition_shard_map(admin->partitions) &&
+                                 group >= partition_shard_map(admin->partitions)->home_count))
         admin_fail(call, 404, "not_found",
                    "this node has no replica of partition %u; `skein cluster partitions` shows the "
                    "nodes that have one",
@@ -210,8 +206,7 @@ take_checkpoints(struct admin_call *call, int64_t first, int64_t last, bool comp
 {
     for (int64_t at = first; (at = next_group(call->admin, at)) >= 0 && at <= last; at++) {
         struct job job = {call, (uint32_t)at, .compacts = compacts, .rc = -SKEIN_ETIMEDOUT};
-        struct progress_watch watch =
-            progress_watch_begin(admin_progress(call->admin), PROGRESS_SAVING);
+        struct progress_watch watch = progress_watch_begin(call->admin->progress, PROGRESS_SAVING);
         while (job.rc == -SKEIN_ETIMEDOUT && !progress_has_stalled(&watch)) {
             int rc = skein_cancelled() ? -SKEIN_ECANCELED : run_job(&job, await_checkpoint);
             if (rc < 0)

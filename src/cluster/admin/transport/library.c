@@ -6,7 +6,6 @@
 
 #include "base/callback.h"
 #include "cluster/admin/internal.h"
-#include "cluster/partition/timeouts.h"
 #include "skein/memory.h"
 
 /* A data node has no events of its own, so it polls a member this often. */
@@ -141,8 +140,7 @@ read_page(struct skein_admin *admin, const char *types, char cursor[SKEIN_NODE_C
                             admin_json_bytes(cursor, strnlen(cursor, SKEIN_NODE_CURSOR_BYTES)));
     else
         json_object_set_new(call.args, "last", json_integer(0));
-    call.deadline_ns =
-        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ANSWER);
+    call.deadline_ns = admin_deadline(admin, TIMEOUT_ANSWER);
     if (admin_accept(&call))
         admin_dispatch(&call);
     int rc = error_of(&call);

@@ -15,7 +15,6 @@
 
 #include "base/units.h"
 #include "cluster/admin/internal.h"
-#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "core/housekeeping.h"
 #include "obs/log.h"
@@ -87,10 +86,8 @@ save(struct verifier *verifier)
     const struct registry_update update = {
         REGISTRY_PUT, bytes_borrow(VERIFY_RECORD_NAME, strlen(VERIFY_RECORD_NAME)),
         bytes_borrow(value.data, value.count)};
-    int rc = control_update(
-        verifier->admin->replica, &update,
-        timeouts_deadline(node_timeouts(verifier->admin->replica, verifier->admin->partitions),
-                          TIMEOUT_OPERATION));
+    int rc = control_update(verifier->admin->replica, &update,
+                            admin_deadline(verifier->admin, TIMEOUT_OPERATION));
     wire_writer_deinit(&value);
     verifier->saved_ns = skein_now_ns();
     if (rc < 0)
@@ -115,8 +112,7 @@ announce(struct verifier *verifier, const char *type, const struct verify_findin
     json_t *event = admin_event(type, finding->node ? finding->node : admin->node,
                                 admin_json_format("%s%s", text, sequel),
                                 json_pack("{s:I}", "group", (json_int_t)finding->group));
-    admin_broadcast(admin, "event", event);
-    admin_emit(admin, event);
+    admin_announce(admin, event);
 }
 
 static struct verify_reply

@@ -2,7 +2,6 @@
 /* Takes one digest of one Raft group: lists its replicas, collects their results and finds those
  * that differ. */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/timeouts.h"
 #include "core/backoff.h"
 #include "replica/edition.h"
 #include "replica/membership/witness.h"
@@ -168,9 +167,8 @@ static uint64_t
 patience_ns(const struct skein_admin *admin)
 {
     /* A replica is skipped if it has not reported for this long that its digest is running. */
-    return digest_may_block(admin->replica)
-               ? BLOCKED_NS
-               : timeouts_ns(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
+    return digest_may_block(admin->replica) ? BLOCKED_NS
+                                            : timeouts_ns(admin_timeouts(admin), TIMEOUT_ABANDON);
 }
 
 static bool
@@ -330,8 +328,7 @@ verify_digest(struct skein_admin *admin, const struct verify_order *order,
             order->spared_node ? VERIFY_BEGIN_ROUND : VERIFY_BEGIN_RANGE, .index = index,
             .range = range, .spared_node = order->spared_node};
         /* Retry for a while, so that an election does not waste hours of work. */
-        uint64_t until_ns =
-            timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_ABANDON);
+        uint64_t until_ns = admin_deadline(admin, TIMEOUT_ABANDON);
         while (!order->goes_on(order->arg) || ask_any(admin, replicas, next) == 0)
             if (!order->goes_on(order->arg) || skein_now_ns() >= until_ns ||
                 skein_sleep(skein_deadline_in(POLL_NS_MAX)) < 0)

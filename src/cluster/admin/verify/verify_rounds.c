@@ -11,7 +11,6 @@
  *   If the first round shows only differences, all replicas take a digest at once.
  */
 #include "cluster/admin/internal.h"
-#include "cluster/partition/timeouts.h"
 
 #define LOOK_NS (20 * MS_NS)
 #define CATCH_UP_NS (60 * SECOND_NS)
@@ -64,8 +63,7 @@ static bool
 transfer(struct rounds *rounds, uint16_t from, uint16_t to)
 {
     const struct skein_admin *admin = rounds->admin;
-    uint64_t until_ns =
-        timeouts_deadline(node_timeouts(admin->replica, admin->partitions), TIMEOUT_FAILOVER);
+    uint64_t until_ns = admin_deadline(admin, TIMEOUT_FAILOVER);
     (void)tell(rounds, VERIFY_TRANSFER, to, from);
     while (!tell(rounds, VERIFY_RESULT, 0, to).result.leads)
         if (skein_now_ns() >= until_ns || skein_sleep(skein_deadline_in(LOOK_NS)) < 0)

@@ -38,7 +38,7 @@ partition_shortage_applies(struct partition_shortage *shortage, struct bytes key
     skein_assert(shortage->shards);
     bool is_own =
         shortage_is_own(&shortage->base, &shortage->shards[skein_shard_index()].bytes, bytes);
-    if (!is_own && !shortage->is_elsewhere)
+    if (!is_own && !shortage->base.is_elsewhere)
         return false;
     const struct partition_map *map = partition_shard_map(partition_host_shard(shortage->host));
     if (!map)
@@ -50,27 +50,13 @@ partition_shortage_applies(struct partition_shortage *shortage, struct bytes key
     return shortage_worst(shortage->base.options.reports, is_voter, &target).reasons != 0;
 }
 
-/* ---- the hooks ---- */
-
-static void
-on_look(struct shortage *base, bool has_changed)
-{
-    struct partition_shortage *shortage = BASE_CONTAINER_OF(base, struct partition_shortage, base);
-    partition_offer_shortage(partition_host_shard(shortage->host), 0, has_changed);
-    shortage->is_elsewhere = shortage_worst(base->options.reports, NULL, NULL).reasons != 0;
-}
+/* ---- starting ---- */
 
 static void
 on_relief(struct shortage *base)
 {
     struct partition_host *host = BASE_CONTAINER_OF(base, struct partition_shortage, base)->host;
-    struct partition_map *map = partition_shard_map(partition_host_shard(host));
-    if (!map)
-        return;
-    partition_map_ref(map);
-    for (uint32_t i = 0; i < map->count; i++)
-        (void)!partition_visit(host, partition_at(map, i)->id, shortage_compact, base);
-    partition_map_unref(map);
+    partition_visit_all(host, shortage_compact, base);
 }
 
 int
@@ -82,7 +68,6 @@ partition_shortage_start(struct partition_shortage *shortage, struct partition_h
     shortage->node = node;
     shortage->shards = mem_zalloc(skein_shard_count() * sizeof *shortage->shards);
     options.reports = reports_of(partition_shard_options(partition_host_shard(host))->link);
-    options.on_look = on_look;
     options.on_relief = on_relief;
     return shortage_start(&shortage->base, &options, out_why);
 }

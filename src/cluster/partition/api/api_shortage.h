@@ -14,7 +14,6 @@ struct partition_shortage {
     struct partition_host *host;
     uint32_t node;
     struct unmeasured *shards;
-    _Atomic bool is_elsewhere; /* another node is short; it is read on any shard */
 };
 
 /* partition_shortage_start - like shortage_start, on shard 0 of the node with the number @node. */

@@ -14,7 +14,7 @@
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
 #include "peer/oldest.h"
-#include "peer/previous_report.h"
+#include "peer/previous/previous.h"
 #include "replica/control.h"
 #include "replica/edition.h"
 #include "replica/membership/member_change.h"

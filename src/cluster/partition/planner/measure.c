@@ -14,7 +14,7 @@
 #include "peer/call.h"
 #include "core/process/headroom.h"
 #include "disk/account.h"
-#include "peer/previous_report.h"
+#include "peer/previous/previous.h"
 #include "replica/control.h"
 #include "replica/inspect.h"
 #include "replica/replica.h"
@@ -158,7 +158,7 @@ measure_put_partitions(struct partition_host *host, bool is_poll, struct wire_wr
     partition_on_all(measure_shard, &measuring);
     const struct partition_room room = measure_room(host, &measuring.all);
     partition_room_to_report(&room, &figures);
-    (void)reports_publish(reports, REPORT_SPACE, &figures);
+    reports_publish(reports, REPORT_SPACE, &figures);
     previous_space_put_first(reports, out);
     partition_report_encode(out, &measuring.led);
     partition_reports_deinit(&measuring.led);
@@ -169,7 +169,7 @@ measure_put_space(struct partition_host *host, struct wire_writer *out)
 {
     struct reports *reports = reports_of(host->options.link);
     previous_space_put_rest(reports, out);
-    reports_attach(reports, REPORT_SPACE, partition_timeouts(host->shards[0]), out);
+    reports_attach(reports, REPORT_SPACE, out);
 }
 
 bool

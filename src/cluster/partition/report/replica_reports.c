@@ -47,24 +47,6 @@ struct inquiry {
     struct replica_reports reported;
 };
 
-/*
- * Lists the members of the root. It uses the root's own member list if this node has one, because
- * the map may lag or may not exist.
- */
-static uint32_t
-list_members(const struct inquiry *inquiry, uint32_t out_nodes[REPLICA_NODES_MAX])
-{
-    const struct replica *root = inquiry->shard->host->options.root;
-    const struct partition_map *map = inquiry->map;
-    uint32_t count = 0;
-    for (; root && count < replica_roster(root)->count; count++)
-        out_nodes[count] = replica_roster(root)->peers[count].node;
-    for (uint32_t i = 0; !root && map && i < map->node_count && count < REPLICA_NODES_MAX; i++)
-        if (partition_node_at(map, i)->flags & PARTITION_NODE_ROOT)
-            out_nodes[count++] = map->nodes[i].peer.node;
-    return count;
-}
-
 /* Skips nodes that are known to be down, because a status request would otherwise wait for each. */
 static bool
 is_worth_asking(const struct inquiry *inquiry, uint32_t node)
@@ -105,7 +87,7 @@ choose_nodes(const struct inquiry *inquiry, bool asks_all)
     struct partition *one = map ? partition_map_find(map, inquiry->partition) : NULL;
     struct node_list all = {0}, chosen = {0};
     if (asks_all)
-        all.count = list_members(inquiry, all.numbers);
+        node_list_add_members(&all, inquiry->shard->host->options.root, map);
     node_list_add_cluster(&all, NULL, map, PARTITION_NODE_NO_DATA);
     for (uint32_t i = 0; i < all.count; i++) {
         uint32_t node = node_list_at(&all, i);
@@ -270,7 +252,7 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
 {
     const struct replica *root = shard->host->options.root;
     struct inquiry *inquiry = mem_zalloc(sizeof *inquiry);
-    uint32_t members[REPLICA_NODES_MAX];
+    struct node_list members = {0};
     bool all = partition == REPLICA_REPORTS_ALL;
     skein_assert(shard->index == 0);
     inquiry->shard = shard;
@@ -281,11 +263,11 @@ collect(struct partition_shard *shard, struct partition_map *map, uint32_t parti
     *out = (struct replica_reports){.context = inquiry->reported.context,
                                     .failed_node = inquiry->reported.failed_node};
     inquiry->reported.context = NULL;
-    uint32_t member_count = list_members(inquiry, members);
+    node_list_add_members(&members, root, map);
     uint32_t group_count = map ? map->home_count : root ? replica_group_count(root) : 0;
     for (uint32_t group = 0; group < group_count; group++)
-        for (uint32_t i = 0; i < member_count && (all || group == partition); i++)
-            expect(inquiry, group, members[i], 0, out);
+        for (uint32_t i = 0; i < members.count && (all || group == partition); i++)
+            expect(inquiry, group, node_list_at(&members, i), 0, out);
     for (uint32_t at = 0; map && at < map->count; at++) {
         const struct partition *one = &map->partitions[at];
         for (uint32_t i = 0; i < one->holder_count && (all || one->id == partition); i++) {

@@ -5,7 +5,7 @@
 #include "obs/log.h"
 #include "peer/durations.h"
 #include "peer/liveness/peer_table.h"
-#include "peer/previous_call.h"
+#include "peer/previous/previous.h"
 #include "replica/replica.h"
 #include "replica/wire/bulk.h"
 #include "replica/wire/envelope.h"

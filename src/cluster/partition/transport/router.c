@@ -83,7 +83,7 @@ static int
 await_map(struct txn_coordinator *coordinator, uint64_t deadline_ns)
 {
     struct partition_shard *shard = router_of(coordinator)->shard;
-    const struct partition_map *map = shard ? partition_shard_map(shard) : NULL;
+    const struct partition_map *map = partition_shard_map(shard);
     return shard ? partition_await_map(shard, map ? map->epoch : 0, deadline_ns) : -SKEIN_ENOLEADER;
 }
 

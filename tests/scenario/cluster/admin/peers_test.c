@@ -6,6 +6,7 @@
 
 #include "cluster/admin/insight.h"
 #include "peer/conn/link_relay.h"
+#include "peer/previous/internal.h"
 #include "replica/api/api.h"
 #include "tests/scenario/fixture/admin.h"
 
@@ -18,14 +19,13 @@ static struct {
     struct skein_scope scope;
 } peer;
 
-/* **Ownership**: takes @message. */
+/* Node 2 speaks as release 0.10.0, whose reports are JSON too. **Ownership**: takes @message. */
 static void
 tell(json_t *message)
 {
     struct wire_writer text = {0};
     admin_json_put(&text, message);
-    (void)admin_on_peer_message(
-        admin, &(struct peer_request){PEER_NEWS, 2, bytes_borrow(text.data, text.count)}, NULL);
+    previous_news_take(admin->peer_node, 2, bytes_borrow(text.data, text.count));
     wire_writer_deinit(&text);
     json_decref(message);
 }
@@ -46,7 +46,7 @@ on_message(void *owner, const struct peer_request *request, struct wire_writer *
         peer.heard_count++;
     }
     json_decref(message);
-    if (!reply)
+    if (request->service == PEER_NEWS)
         return 0;
     json_t *answer = admins_json("{'status':%d,'result':{'error':'e','groups':7}}", peer.status);
     admin_json_put(reply, answer);
@@ -62,7 +62,7 @@ start(void)
     admin = admins_open(1, NULL);
     memset(&peer, 0, sizeof peer);
     skein_scope_init(&peer.scope);
-    peer_serve(second(), PEER_NEWS, on_message, NULL, NULL);
+    peer_serve(second(), PEER_NEWS, on_message, NULL, &peer.scope);
     peer_serve(second(), PEER_OPERATION_STEP, on_message, NULL, &peer.scope);
     AWAIT(skein_admin_publish(admin, "up", "", NULL, skein_deadline_in(SECOND_NS)) == 0, SECOND_NS);
 }
@@ -156,7 +156,7 @@ HOST_SCENARIO(answering)
     EXPECT_IS(admin_integer_or(json_object_get(answer, "result"), "groups", -1), 0);
     json_decref(answer);
 
-    /* Up to 1,024 messages wait, also after many before them, and a close frees them. */
+    /* Up to 1,024 messages wait, also after many before them, and none once the API has stopped. */
     for (int turn = 0; turn < 2; turn++) {
         uint64_t before = admin->events.last;
         for (int i = 0; i < 1025; i++)
@@ -298,9 +298,10 @@ serve(json_t *request)
 HOST_SCENARIO(data_nodes)
 {
     start();
-    /* Their news reach every member, whichever has got them. */
-    EXPECT_IS(serve(admins_json("{'news':[{'event':{'type':'t.a','data':{}}}]}")), 0);
-    AWAIT(admin_integer(json_object_get(peer.heard, "relayed"), "node") == 9, SOON);
+    /* The news of those of release 0.10.0 reach every member, whichever has got them. */
+    static const char news[] = "{\"news\":[{\"event\":{\"type\":\"t.a\",\"data\":{}}}]}";
+    previous_news_relay(admin->peer_node, 9, bytes_borrow(news, strlen(news)));
+    AWAIT(strcmp(admin_text(json_object_get(peer.heard, "event"), "type"), "t.a") == 0, SOON);
     tell(admins_json("{'relayed':{'node':8,'message':{'event':{'type':'t.b','data':{}}}}}"));
     sleep_ns(MS_NS);
     SAYS(admin, "list-events types=t", "{'type':'t.a','node':9");

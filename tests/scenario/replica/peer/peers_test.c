@@ -91,8 +91,7 @@ REPLICA_SCENARIO(full_inbox, 2)
 static void
 report_shortage(struct replica *replica, uint8_t reasons)
 {
-    if (shortage_publish(reports_of(replica->host->link), (struct shortage_report){reasons}))
-        replica_offer_shortage(replica);
+    shortage_publish(reports_of(replica->host->link), (struct shortage_report){reasons});
 }
 
 static uint8_t
