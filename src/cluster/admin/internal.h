@@ -361,11 +361,9 @@ bool admin_health(struct skein_admin *admin, bool ready, json_t *checks);
  */
 void admin_health_cheaply(struct skein_admin *admin, uint64_t *next_walk_ns, json_t *checks);
 
-/*
- * admin_disk_stall_ns - how long the node's disk had been hung at the last readiness check; usually
- * 0.
- */
-uint64_t admin_disk_stall_ns(const struct skein_admin *admin);
+/* admin_disk_state - what the root's replicas say about the disk now, and what the others said at
+ * the last readiness check. */
+struct partition_disk_state admin_disk_state(const struct skein_admin *admin);
 
 /* ---- health_access.c ---- */
 

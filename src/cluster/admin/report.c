@@ -345,7 +345,8 @@ add_troubles(struct node_report *report, struct skein_admin *admin, struct admin
 {
     json_t *checks = json_array(), *texts = json_array();
     admin_health_cheaply(admin, &meter->next_walk_ns, checks);
-    json_int_t stall_seconds = (json_int_t)(admin_disk_stall_ns(admin) / SECOND_NS);
+    const struct partition_disk_state disk = admin_disk_state(admin);
+    json_int_t stall_seconds = (json_int_t)(disk.stall_ns / SECOND_NS);
     for (size_t i = 0; i < json_array_size(checks); i++) {
         const json_t *check = admin_json_at(checks, i);
         const char *name = admin_text(check, "name");
@@ -364,13 +365,10 @@ add_troubles(struct node_report *report, struct skein_admin *admin, struct admin
             texts, admin_json_format(
                        "it receives messages from node %u of another cluster with the same name",
                        foreign_cluster));
-    int rc = admin->partitions ? partition_disk_state(admin->partitions).checkpoint_failure : 0;
-    for (uint32_t i = 0; rc == 0 && i < admin->group_count; i++)
-        rc = control_figures(replica_group(admin->replica, i)).checkpoint_failure;
-    if (rc < 0)
+    if (disk.checkpoint_failure < 0)
         json_array_append_new(texts, admin_json_format("checkpoints fail, so the log grows: %s",
-                                                       skein_error_text(rc)));
-    if (admin->partitions && partition_disk_state(admin->partitions).damaged_count)
+                                                       skein_error_text(disk.checkpoint_failure)));
+    if (disk.is_damaged)
         json_array_append_new(
             texts, json_string("a table has a damaged value, and waits for a peer's data"));
     admin_judge_credentials(admin, texts);
@@ -397,11 +395,7 @@ add_service_problems(struct node_report *report, const struct adapter *machine)
 static void
 add_sync_speed(struct node_report *report, const struct skein_admin *admin)
 {
-    struct sync_speed speed = {0};
-    if (admin->replica)
-        speed = replica_sync_speed(admin->replica);
-    if (admin->partitions)
-        speed = sync_speed_slower(speed, partition_disk_state(admin->partitions).sync);
+    const struct sync_speed speed = admin_disk_state(admin).sync;
     if (speed.median_us)
         report_put_number(report, FIGURE_SYNC_US, speed.median_us);
     report_put_flag(report, FIGURE_SYNC_IS_SLOW, speed.is_slow);

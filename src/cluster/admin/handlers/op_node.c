@@ -56,16 +56,15 @@ check_membership(struct skein_admin *admin, json_t *checks)
     return check(checks, "leader", SKEIN_HEALTH_READY, led ? "" : "it knows no leader") && ok;
 }
 
-uint64_t
-admin_disk_stall_ns(const struct skein_admin *admin)
+struct partition_disk_state
+admin_disk_state(const struct skein_admin *admin)
 {
-    uint64_t longest_ns = admin->partitions ? partition_disk_state(admin->partitions).stall_ns : 0;
-    for (uint32_t i = 0; i < admin->group_count; i++) {
-        uint64_t stall_ns = replica_disk_stall_ns(replica_group(admin->replica, i));
-        if (stall_ns > longest_ns)
-            longest_ns = stall_ns;
-    }
-    return longest_ns;
+    struct partition_disk_state disk = {0};
+    if (admin->partitions)
+        disk = partition_disk_state(admin->partitions);
+    for (uint32_t i = 0; i < admin->group_count; i++)
+        partition_disk_state_add(&disk, replica_group(admin->replica, i));
+    return disk;
 }
 
 /* Runs the checks of a service's ports, and those of its hooks on this shard. */
@@ -99,7 +98,7 @@ run_checks(struct skein_admin *admin, bool ready, bool walks_replicas, json_t *c
     if (ready && admin->partitions && walks_replicas &&
         (ok || partition_disk_state(admin->partitions).stall_ns))
         (void)partition_is_ready(admin->partitions, why);
-    if (ready && admin_disk_stall_ns(admin))
+    if (ready && admin_disk_state(admin).stall_ns)
         ok &= check(checks, "disk", SKEIN_HEALTH_READY, "its disk completes no writes");
     if (ready && admin->partitions && ok)
         ok &=

@@ -11,6 +11,7 @@
  */
 #include <stdio.h>
 
+#include "base/amount.h"
 #include "base/audit_act.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/timeouts.h"
@@ -137,16 +138,20 @@ spawn_barrier(const struct subject *subject, uint64_t timeout_ns)
         mem_free(barrier);
 }
 
+void
+partition_disk_state_add(struct partition_disk_state *disk, const struct replica *replica)
+{
+    disk->stall_ns = amount_max(disk->stall_ns, replica_disk_stall_ns(replica));
+    disk->sync = sync_speed_slower(disk->sync, replica_sync_speed(replica));
+    if (disk->checkpoint_failure == 0)
+        disk->checkpoint_failure = control_figures(replica).checkpoint_failure;
+    disk->is_damaged |= replica_quarantine(replica, NULL) == QUARANTINE_DAMAGED;
+}
+
 static bool
 begin_barrier(const struct visit *visit, const struct subject *subject)
 {
-    uint64_t stall_ns = replica_disk_stall_ns(subject->replica);
-    visit->disk->sync = sync_speed_slower(visit->disk->sync, replica_sync_speed(subject->replica));
-    if (visit->disk->checkpoint_failure == 0)
-        visit->disk->checkpoint_failure = control_figures(subject->replica).checkpoint_failure;
-    visit->disk->damaged_count += replica_quarantine(subject->replica, NULL) == QUARANTINE_DAMAGED;
-    if (stall_ns > visit->disk->stall_ns)
-        visit->disk->stall_ns = stall_ns;
+    partition_disk_state_add(visit->disk, subject->replica);
     if (visit->disk->stall_ns > 0)
         return false;
     if (!replica_is_intact(subject->replica))

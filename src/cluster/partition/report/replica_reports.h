@@ -187,9 +187,11 @@ void partition_measure_copies(struct partition_shard *shard, struct partition_co
 struct partition_disk_state {
     uint64_t stall_ns;      /* the longest replica_disk_stall_ns */
     int checkpoint_failure; /* the checkpoint error of any replica, or 0 */
-    uint32_t damaged_count; /* replicas that wait for a peer's state in place of a damaged table */
+    bool is_damaged;        /* a replica waits for a peer's state in place of a damaged table */
     struct sync_speed sync; /* the sync speed of the slowest log */
 };
+/* partition_disk_state_add - add what @replica says about the disk now. */
+void partition_disk_state_add(struct partition_disk_state *disk, const struct replica *replica);
 /* partition_disk_state - the state of the disk as partition_is_ready last found it. */
 struct partition_disk_state partition_disk_state(const struct partition_shard *shard);
 
