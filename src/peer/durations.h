@@ -58,6 +58,9 @@ _Static_assert(PEER_FAR_ROUND_TRIP_NS <= PEER_UNIT_NS,
 #define PEER_QUIET_KEEP_ALIVE_NS (PEER_NAT_MEMORY_NS / 2)
 /* How often a dormant partition is ticked, and so repeats its status. */
 #define PEER_DORMANT_NS (10 * PEER_KEEP_ALIVE_NS)
+/* How long an idle member of a quiet cluster rests between two polls for the map. The leader waits
+ * for longer than a keepalive, so the remainder is for a poll that is lost or late. */
+#define PEER_REST_NS (2 * PEER_QUIET_KEEP_ALIVE_NS / 3)
 /* A QUIC connection ends once this many keepalives in a row are missing. */
 #define PEER_IDLE_KEEP_ALIVES 3u
 /* In a quiet cluster, a sample of the round trip lasts this many keepalives longer. */
@@ -66,6 +69,8 @@ _Static_assert(PEER_FAR_ROUND_TRIP_NS <= PEER_UNIT_NS,
 _Static_assert(PEER_KEEP_ALIVE_NS < PEER_QUIET_KEEP_ALIVE_NS &&
                    PEER_QUIET_KEEP_ALIVE_NS + 2 * PEER_UNIT_NS < PEER_NAT_MEMORY_NS,
                "a keepalive that had to be repeated still finds the router's mapping");
+_Static_assert(PEER_REST_NS + 2 * PEER_UNIT_NS < PEER_QUIET_KEEP_ALIVE_NS,
+               "a member that rests does not seem silent");
 
 /* ---- reports ---- */
 

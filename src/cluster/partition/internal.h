@@ -360,6 +360,9 @@ void reserve_turn(struct partition_host *host);
 /* ---- measure.c ---- */
 /* measure_bytes - the size of the data in @replica; 0 if that is unknown. */
 uint64_t measure_bytes(const struct partition_host *host, struct replica *replica);
+/* measure_was_idle - whether all partitions of this node have been dormant since @since_ns.
+ * Suspends. */
+bool measure_was_idle(struct partition_host *host, uint64_t since_ns);
 /* measure_disk_room - the disk space that new replicas may still take on this node. */
 uint64_t measure_disk_room(const struct partition_host *host);
 /*

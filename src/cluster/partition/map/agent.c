@@ -3,7 +3,7 @@
  * How the map reaches a node. Each node keeps a poll open at the root's leader, which answers when
  * the map changes or after a second, and so also learns which nodes are up. Members of the root
  * also watch their own copy. The newest map is kept in a file, so that partitions start without the
- * root.
+ * root. An idle member of a quiet cluster rests between its polls.
  *
  *   poll:  u32 epoch | the node's description | u8 POLL_ flags | its measurements (load.h) |
  *          u8 election rank | u8 no leader has answered this process yet | its space (room.h)
@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/failure/detector.h"
 #include "cluster/partition/split/delta.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/replica/owner.h"
@@ -24,7 +25,10 @@
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
+#include "peer/durations.h"
+#include "peer/profile.h"
 #include "peer/rotation.h"
+#include "peer/shortage.h"
 #include "replica/edition.h"
 #include "replica/inspect.h"
 #include "replica/membership/relays.h"
@@ -249,7 +253,8 @@ record_owner(struct partition_host *host)
         partition_owner_write(host->root_dir, &owner) == 0;
 }
 
-static void
+/* **Returns** whether the root's leader has answered. */
+static bool
 poll_once(struct partition_host *host)
 {
     struct partition_shard *shard = host->shards[0];
@@ -268,15 +273,59 @@ poll_once(struct partition_host *host)
         0,
         {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
     struct bytes *reply = &call.call.reply;
-    if (call_one(shard, &call,
-                 timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER)) < 0 ||
-        !take_reply(host, base, *reply))
+    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
+    bool is_answered = call_one(shard, &call, deadline_ns) == 0 && take_reply(host, base, *reply);
+    if (!is_answered)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     else if (!host->owner_recorded)
         record_owner(host);
     partition_map_unref(base);
     bytes_unref(reply);
     wire_writer_deinit(&out);
+    return is_answered;
+}
+
+/* The state of a member when it began its last poll. */
+struct polled {
+    uint64_t at_ns;
+    uint32_t epoch;
+    struct control_figures root;
+};
+
+/* Whether a poll could tell neither side anything. The leader waits long for a quiet member's poll
+ * in any case, and a member that hears all nodes itself needs no verdict on them. */
+static bool
+may_rest(struct partition_host *host, const struct polled *polled)
+{
+    struct partition_shard *shard = host->shards[0];
+    const struct replica *root = host->options.root;
+    const struct control_figures now = control_figures(root);
+    if (peer_table_profile(shard->mesh.table, now.leader)->keep_alive_ns <= PEER_KEEP_ALIVE_NS ||
+        peer_way_to(shard->peers, now.leader) != PEER_WAY_CURRENT)
+        return false;
+    if (now.term != polled->root.term || now.applied_index != polled->root.applied_index ||
+        shard->map->epoch != polled->epoch || !partition_map_is_settled(shard->map) ||
+        host->silent_count > 0 || shortage_published(reports_of(host->options.link)).reasons)
+        return false;
+    for (uint32_t i = 0; i < shard->map->node_count; i++) {
+        const struct partition_node *node = partition_node_at(shard->map, i);
+        if (!(node->flags & PARTITION_NODE_ROOT) || !detector_hears(root, node->peer.node))
+            return false;
+    }
+    return measure_was_idle(host, polled->at_ns);
+}
+
+static void
+poll_as_member(struct partition_host *host)
+{
+    const struct polled polled = {skein_now_ns(), host->shards[0]->map->epoch,
+                                  control_figures(host->options.root)};
+    if (!poll_once(host))
+        return;
+    while (skein_now_ns() < polled.at_ns + PEER_REST_NS && may_rest(host, &polled) &&
+           skein_sleep(housekeeping_deadline(HOLD_NS)) == 0)
+        host->silent_until_ns =
+            timeouts_deadline(partition_timeouts(host->shards[0]), TIMEOUT_FAILOVER);
 }
 
 static void
@@ -284,10 +333,12 @@ poll_main(void *arg)
 {
     struct partition_host *host = arg;
     while (!skein_cancelled()) {
-        if (host->options.root && !host->shards[0]->map)
-            (void)!skein_wait(&host->shards[0]->map_changed, SKEIN_NEVER);
+        if (!host->options.root)
+            (void)poll_once(host);
+        else if (host->shards[0]->map)
+            poll_as_member(host);
         else
-            poll_once(host);
+            (void)!skein_wait(&host->shards[0]->map_changed, SKEIN_NEVER);
     }
 }
 

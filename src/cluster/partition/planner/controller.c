@@ -13,6 +13,7 @@
 #include "cluster/partition/planner/plan.h"
 #include "cluster/partition/timeouts.h"
 #include "obs/log.h"
+#include "peer/durations.h"
 #include "peer/oldest.h"
 #include "peer/previous/previous.h"
 #include "replica/control.h"
@@ -298,6 +299,8 @@ load_of(struct partition_host *host, const struct partition_map *map, const uint
         controller->calm_since_ns = now_ns;
     controller->calm_epoch = map->epoch;
     struct partition_load load = {.limits = host->options.limits, .room_bytes = UINT64_MAX};
+    if (timeout_keep_alive_ns(host->options.replica.tick_ns) > PEER_KEEP_ALIVE_NS)
+        controller->reports.rest_ns = PEER_REST_NS;
     partition_load_fill(&load, map, &controller->reports, now_ns);
     load.is_complete =
         now_ns - controller->calm_since_ns >= CALM_NS && !lacks_measure(map, health, &load);

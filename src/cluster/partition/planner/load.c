@@ -86,7 +86,7 @@ partition_load_fill(struct partition_load *load, const struct partition_map *map
         size_t at = place_in(reports, one->id);
         const struct partition_measure *found = at < reports->count ? &reports->list[at] : NULL;
         if (found && found->id == one->id && found->generation == one->generation &&
-            now_ns - found->heard_ns < FRESH_NS)
+            now_ns - found->heard_ns < FRESH_NS + reports->rest_ns)
             load->measures[i] = *found;
         else if (!partition_is_empty(map, one))
             load->is_complete = false;

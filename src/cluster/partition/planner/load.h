@@ -29,6 +29,7 @@ struct partition_measure {
 struct partition_reports {
     struct partition_measure *list;
     size_t count, capacity;
+    uint64_t rest_ns; /* how long a node may rest between two polls; usually 0 */
 };
 
 /* Whether a node is full, as the controller has seen it over time (plan_relief.c). */

@@ -36,15 +36,46 @@ struct measuring {
     struct partition_holdings all;
 };
 
+/* The replicas of a shard share one driver, so any of them tells. */
 static bool
-has_reported_lately(const struct partition_shard *shard)
+was_dormant(const struct partition_shard *shard, uint64_t since_ns)
 {
     const struct replica *any =
         list_is_empty(&shard->part_replicas)
             ? NULL
             : LIST_ENTRY(shard->part_replicas.prev, struct part_replica, link)->replica;
-    return any && skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
-           replica_driver_was_dormant(any, shard->reported_ns);
+    return any && replica_driver_was_dormant(any, since_ns);
+}
+
+static bool
+has_reported_lately(const struct partition_shard *shard)
+{
+    return skein_now_ns() < shard->reported_ns + DORMANT_REPORT_NS &&
+           was_dormant(shard, shard->reported_ns);
+}
+
+struct idleness {
+    struct partition_host *host;
+    uint64_t since_ns;
+    bool is_idle;
+};
+
+static int64_t
+check_idleness(void *arg)
+{
+    struct idleness *idleness = arg;
+    const struct partition_shard *shard = partition_host_shard(idleness->host);
+    idleness->is_idle &=
+        list_is_empty(&shard->part_replicas) || was_dormant(shard, idleness->since_ns);
+    return 0;
+}
+
+bool
+measure_was_idle(struct partition_host *host, uint64_t since_ns)
+{
+    struct idleness idleness = {host, since_ns, true};
+    partition_on_all(check_idleness, &idleness);
+    return idleness.is_idle;
 }
 
 uint64_t
