@@ -39,12 +39,12 @@ struct audit_outbox {
     const void *subject; /* for a message, the machine */
     uint64_t cluster;    /* as in struct audit_replica */
     uint64_t index, time_ms;
-    uint32_t node, ordinal;
+    uint32_t ordinal;
 
     struct audit_outbox_number id, position;
     uint64_t queue; /* a hash of its routing key, and its handler or its destination's slot */
     uint64_t due_ms;
-    bool is_outside, is_export;
+    bool is_export;
 };
 
 /* Set only by the simulator. */

@@ -33,6 +33,7 @@
 #include "node/outbox/courier.h"
 #include "node/service.h"
 #include "obs/log.h"
+#include "replica/api/outbox_audit.h"
 #include "replica/locks/protocol.h"
 #include "replica/replica.h"
 #include "skein/outbox.h"
@@ -384,6 +385,16 @@ unpack(const struct attempt *attempt, struct parcel *parcels, struct skein_deliv
     }
 }
 
+static void
+audit_attempt(const struct attempt *attempt, const struct parcel *parcels)
+{
+    struct outbox_rows *rows = courier_rows(attempt->pump->all->courier);
+    struct audit_outbox event = {AUDIT_OUTBOX_OFFERED,
+                                 .is_export = attempt->pump->handler.batch_count > 0};
+    for (; rows && event.ordinal < attempt->count; event.ordinal++)
+        outbox_audit_emit(rows, event, &parcels[event.ordinal].message);
+}
+
 /* It runs like a server's request, so that a call which fails within it leaves its cause. */
 static int
 call_handler(struct pump *pump, const struct skein_delivery *deliveries, uint32_t count,
@@ -419,6 +430,8 @@ attempt_main(void *arg)
     char why[SKEIN_WHY_BYTES_MAX];
     why[0] = '\0';
     unpack(attempt, parcels, deliveries);
+    if (audit_outbox_hook)
+        audit_attempt(attempt, parcels);
     int rc = skein_cancelled() ? 0 : call_handler(pump, deliveries, attempt->count, why);
     /* Whatever a cancelled handler returns says nothing about its message. */
     if (!skein_cancelled() && rc < 0)

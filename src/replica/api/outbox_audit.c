@@ -21,12 +21,10 @@ outbox_audit_emit(struct outbox_rows *rows, struct audit_outbox event,
     event.cluster = replica.cluster;
     event.index = replica.index + 1;
     event.time_ms = replica.time_ms;
-    event.node = replica.node;
     event.id = (struct audit_outbox_number){message->id.number, message->id.lineage};
     event.position =
         (struct audit_outbox_number){message->position.number, message->position.lineage};
-    event.is_outside = message->handler.count > 0;
-    uint64_t destination = event.is_outside
+    uint64_t destination = message->handler.count > 0
                                ? hash_bytes(0, message->handler.data, message->handler.count)
                                : message->to_slot;
     event.queue = hash_bytes(destination, message->from.data, message->from.count);
