@@ -42,6 +42,13 @@ test('node/feed_hunt', feed_sim, args: ['--hunt', '600'], suite: 'soak', timeout
 test('node/outbox', executable('node_outbox_test', 'outbox_test.c',
   dependencies: [without_debug_info, node, sim_user, cmocka]), suite: 'unit', timeout: 300,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
+if have_tls and jansson.found()
+  letters_sim = executable('letters_sim', 'letters_sim.c',
+    dependencies: [without_debug_info, node, sim_user])
+  test('node/letters_sim', letters_sim, args: ['--seeds', '7', '--jobs', '1'],
+    suite: ['unit', 'unsanitized'], timeout: 300)
+  test('node/letters_hunt', letters_sim, args: ['--hunt', '600'], suite: 'soak', timeout: 3600)
+endif
 test('node/extras', executable('node_extras_test', 'extras_test.c',
   dependencies: [node, testkit, sim_user, cmocka]), suite: 'unit', timeout: 180,
   env: {'LSAN_OPTIONS': 'detect_leaks=0'})
@@ -70,6 +77,8 @@ if jansson.found()
   endforeach
   test('node/totals', find_program('inventory_test.py'), timeout: 180, suite: ['program', 'long'],
     args: [skein_exe, executable('node_totals', 'totals.c', dependencies: [without_debug_info, node]), 'totals'])
+  test('node/letters', find_program('letters_test.py'), timeout: 300, suite: ['program', 'long'],
+    args: [skein_exe, executable('node_letters', 'letters.c', dependencies: [without_debug_info, node])])
   test('node/undone_sample', find_program('undone_sample_test.py'), timeout: 180,
     args: executable('node_undone', 'undone.c', dependencies: [without_debug_info, node]),
     suite: ['program', 'long'])
