@@ -368,8 +368,11 @@ public:
     using queries = one_of<>;
     void query() const = delete;
 
+    // What the machine sends to the service's handlers, through a skein::outbox.
+    using messages = one_of<>;
+
     // As in skein_machine_ops and skein_machine_extras.
-    static constexpr uint16_t edition = 1, feed_edition = 1;
+    static constexpr uint16_t edition = 1, feed_edition = 1, outbox_edition = 0;
     // Instead of records, the feed can have the changed rows of one table, as in &Bank::balances.
     static constexpr std::nullptr_t feed_rows = nullptr;
 

@@ -18,9 +18,12 @@
 // pass. A request has a time limit, usually --command-timeout-ms, which a skein::deadline can
 // shorten.
 
+#include <forward_list>
+
 #include "skein/machine.hpp"
 #include "skein/msg.hpp"
 #include "skein/observe.hpp"
+#include "skein/outbox.hpp"
 #include "skein/rest.hpp"
 
 #pragma GCC diagnostic push
@@ -47,10 +50,6 @@ template <class Key, class Value> struct change {
 };
 
 namespace detail {
-
-template <class T, class = void> inline constexpr uint16_t edition_of = 1;
-template <class T>
-inline constexpr uint16_t edition_of<T, std::void_t<decltype(T::skein_edition)>> = T::skein_edition;
 
 // Returns the reply, which the caller must release.
 inline skein_bytes send(const skein_caller &caller, skein_typed_request request,
@@ -217,7 +216,7 @@ public:
             static_cast<decltype(replies) *>(arg)->emplace_back(static_cast<const char *>(reply),
                                                                 count);
         };
-        detail::send(caller_for({out_cursor}), request, encode(query), out_cursor);
+        detail::send(caller_for({out_cursor}), request, detail::named_text(query), out_cursor);
         std::vector<detail::answer_of<Machine, Query>> answers;
         for (const std::string &text : replies)
             answers.push_back(detail::read_reply<detail::answer_of<Machine, Query>>(text));
@@ -337,12 +336,6 @@ public:
 private:
     friend class node_transaction<Machine>;
 
-    template <class Request> static std::string encode(const Request &value)
-    {
-        const std::string name(detail::constant_name<Request>);
-        return detail::to_stored(value, detail::zeros::omitted, name.c_str());
-    }
-
     skein_caller caller_for(const request_options &options) const
     {
         skein_caller caller{};
@@ -357,15 +350,11 @@ private:
     static Reply submit(const skein_caller &caller, const Request &value, bool is_command,
                         std::string *out_cursor = nullptr)
     {
-        skein_typed_request request{};
-        request.edition = detail::edition_of<Request>;
+        const detail::encoded_request encoded = detail::encode_request<Machine>(value);
+        skein_typed_request request = encoded.view();
         request.is_command = is_command;
-        std::string key;
-        if constexpr (detail::callbacks<Machine>::is_routed)
-            key = detail::routing_key_of_part(Machine::routing_key(value));
-        request.key = skein_bytes_static(key.data(), key.size());
         detail::owned_bytes reply;
-        reply.bytes = detail::send(caller, request, encode(value), out_cursor);
+        reply.bytes = detail::send(caller, request, encoded.text, out_cursor);
         return detail::read_reply<Reply>(detail::view_of(reply.bytes));
     }
 
@@ -413,8 +402,10 @@ public:
     service()
     {
         using callbacks = detail::callbacks<Machine>;
-        schema_ = callbacks::describe(typename Machine::commands{}, typename Machine::queries{});
+        schema_ = callbacks::describe(typename Machine::commands{}, typename Machine::queries{},
+                                      typename Machine::messages{});
         extras.schema = schema_.c_str();
+        extras.outbox_edition = Machine::outbox_edition;
         ops_.name = Machine::name;
         ops_.edition = Machine::edition;
         ops_.apply = callbacks::apply;
@@ -463,6 +454,38 @@ public:
         };
     }
 
+    // Gives one of the machine's `messages` its handler, which runs on any shard, as
+    // skein/handler.h describes. fn(const skein::delivery<Message> &) returns nothing, or a
+    // command, which is applied exactly once. If it throws a call_error with -SKEIN_EREFUSED, the
+    // message has failed permanently. After any other exception it is tried again. Only the numbers
+    // in `limits` are used.
+    template <class Message, class F> void handle(F fn, skein_handler limits = {})
+    {
+        limits.batch_count = 0;
+        add_handler<Message>(limits, [fn = std::move(fn)](const skein_delivery *raw, size_t) {
+            const delivery<Message> given = detail::read_delivery<Message>(*raw);
+            if constexpr (std::is_void_v<decltype(fn(given))>)
+                fn(given);
+            else
+                detail::put_result<Machine>(*raw, fn(given));
+        });
+    }
+
+    // The same for an export. fn(const std::vector<skein::delivery<Message>> &) gets up to 256
+    // messages by default, in order for each routing key, and returns nothing.
+    template <class Message, class F> void handle_batches(F fn, skein_handler limits = {})
+    {
+        if (limits.batch_count == 0)
+            limits.batch_count = SKEIN_EXPORT_BATCH_COUNT;
+        add_handler<Message>(limits, [fn = std::move(fn)](const skein_delivery *raw, size_t count) {
+            std::vector<delivery<Message>> batch;
+            for (size_t i = 0; i < count; i++)
+                batch.push_back(detail::read_delivery<Message>(raw[i]));
+            static_assert(std::is_void_v<decltype(fn(batch))>, "an export returns nothing");
+            fn(std::as_const(batch));
+        });
+    }
+
     // Gives each shard a State(args...), as http_main does, which skein::shard_state<State>
     // returns. The arguments are copied.
     template <class State, class... Args> void on_each_shard(Args... args)
@@ -491,6 +514,21 @@ public:
     int main(int argc, char **argv) { return skein_node_main(&options, argc, argv); }
 
 private:
+    template <class Message, class F> void add_handler(skein_handler row, F fn)
+    {
+        static_assert(detail::is_among<Message, typename Machine::messages>,
+                      "the type is not among the machine's messages");
+        const std::string name(detail::constant_name<Message>);
+        handlings_.emplace_front(detail::handling{name, std::move(fn)});
+        row.name = handlings_.front().name.c_str();
+        row.run = detail::handling::run;
+        row.arg = &handlings_.front();
+        handlers_.insert(handlers_.begin(), row);
+        options.handlers = handlers_.data();
+    }
+
+    std::forward_list<detail::handling> handlings_;
+    std::vector<skein_handler> handlers_{skein_handler{}};
     skein_machine_ops ops_{};
     std::string schema_, feed_rows_;
     router router_;

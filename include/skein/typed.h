@@ -3,7 +3,9 @@
 #define SKEIN_TYPED_H
 
 #include "skein/feed.h"
+#include "skein/handler.h"
 #include "skein/node.h"
+#include "skein/outbox.h"
 #include "skein/struct.h"
 #include "skein/timer.h"
 
@@ -98,6 +100,82 @@ int skein_step_refuse(struct skein_step *step, int status, const char *format, .
 void skein_step_emit(struct skein_step *step, const char *key, const struct skein_type *type,
                      const void *value);
 
+/* ---- messages, which need the machine's `outbox_edition`; see docs/library/outbox.md ---- */
+
+/*
+ * skein_step_send - in a command, on_timer or `migrate`, send a message that is never lost, as
+ * skein/outbox.h describes. If its struct is one of the machine's commands, the partition of its
+ * `routed_by` field applies it exactly once. Otherwise one of the machine's `handlers` gets it. A
+ * message that cannot be sent, as before the `outbox_edition`, is an invalid change.
+ */
+void skein_step_send(struct skein_step *step, const struct skein_type *type, const void *value);
+
+/* skein_step_schedule - send the message at the log time @due_ms. It replaces the message with
+ * this @name that waits under the same routing key. @name may be NULL. */
+void skein_step_schedule(struct skein_step *step, const char *name, uint64_t due_ms,
+                         const struct skein_type *type, const void *value);
+
+/* skein_step_cancel - drop the scheduled message with this @name, if there is one. */
+void skein_step_cancel(struct skein_step *step, const char *name);
+
+/* As in struct skein_outbox_message. Every field may be zero. */
+struct skein_send_options {
+    const char *name;
+    uint64_t due_ms;
+    const char *idempotency_key; /* what the handler gets in place of the message's id */
+    uint64_t reserved[4];
+};
+
+#define SKEIN_SEND_OPTIONS_INIT SKEIN_ZEROED
+
+/* skein_step_send_with - skein_step_send with @options. */
+void skein_step_send_with(struct skein_step *step, const struct skein_send_options *options,
+                          const struct skein_type *type, const void *value);
+
+/* skein_step_set_sender - let the step's further messages and names belong to the `routed_by` field
+ * of @value, which may be any struct that has it. on_timer and `migrate` must call this before they
+ * send, because they have no routing key of their own. */
+void skein_step_set_sender(struct skein_step *step, const struct skein_type *type,
+                           const void *value);
+
+/* One call of a handler, which runs in a fiber as skein/handler.h describes. */
+struct skein_attempt {
+    const struct skein_delivery *messages; /* one for each struct, with its `id` and `attempt` */
+    uint64_t deadline_ns;
+    struct skein_arena *arena; /* owns what the structs point to, and outlasts the result */
+    char *why;                 /* set by skein_attempt_fail */
+    uint64_t reserved[4];
+};
+
+/*
+ * The rows of a machine's `handlers`, which name these functions:
+ *
+ *   SKEIN_HANDLER(tag, result_tag, function)
+ *       int function(struct skein_attempt *, const struct tag *message, struct result_tag *result);
+ *   SKEIN_EFFECT(tag, function)
+ *       int function(struct skein_attempt *, const struct tag *message);
+ *   SKEIN_EXPORT(tag, function)
+ *       int function(struct skein_attempt *, struct tag *messages, size_t count);
+ *
+ * The function returns 0 or an HTTP status of 200 to 299 if it has succeeded. The result, which
+ * begins as zero, is one of the machine's commands, and is then applied exactly once. With
+ * -SKEIN_EREFUSED the message has failed permanently. After any other code or status it is tried
+ * again. An export gets up to 256 messages at once, in order for each routing key.
+ *
+ * A row may end with the limits of struct skein_handler, as in `.concurrency = 8`. The handler is
+ * named by its tag, or by the option SKEIN_NAMED.
+ */
+#define SKEIN_HANDLERS(...) ((const struct skein_typed_outlet[]){__VA_ARGS__, SKEIN_ZEROED})
+#define SKEIN_HANDLER(...) SKEIN_HANDLER_(__VA_ARGS__, )
+#define SKEIN_EFFECT(...) SKEIN_EFFECT_(__VA_ARGS__, )
+#define SKEIN_EXPORT(...) SKEIN_EXPORT_(__VA_ARGS__, )
+#define SKEIN_EXPORT_BATCH_COUNT 256
+
+/* skein_attempt_fail - tell the operator why a handler has failed with @code.
+ * **Returns** @code, for the function to return. */
+int skein_attempt_fail(struct skein_attempt *attempt, int code, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
 /* ---- the machine ---- */
 
 /*
@@ -121,13 +199,21 @@ void skein_step_emit(struct skein_step *step, const char *key, const struct skei
 #define SKEIN_TABLES(...) ((const struct skein_typed_table *const[]){__VA_ARGS__, NULL})
 #define SKEIN_RECORD(tag) skein_type_of_##tag
 
-/* Use these two only through the macros. */
+/* Use these three only through the macros. */
 struct skein_typed_handler {
     const struct skein_type *(*type)(void), *(*reply)(void);
     void (*function)(void);
     const char *name;
     uint16_t edition;
     bool is_command;
+    uint64_t reserved[4];
+};
+
+struct skein_typed_outlet {
+    const struct skein_type *(*type)(void), *(*result)(void);
+    void (*function)(void);
+    bool is_export;
+    struct skein_handler options;
     uint64_t reserved[4];
 };
 
@@ -182,13 +268,16 @@ struct skein_typed_machine {
     void (*migrate)(struct skein_step *step, uint16_t edition);
     const struct skein_untyped *untyped;
     uint16_t edition;
-    uint64_t reserved[8];
+    /* The first edition that sends messages, which is 1 in a new program, as in skein/machine.h. */
+    uint16_t outbox_edition;
+    const struct skein_typed_outlet *handlers; /* of the messages that are no commands */
+    uint64_t reserved[7];
 };
 
 /*
  * skein_typed_main - skein_node_main for @machine. @options may be NULL. Their `machine`,
- * `machine_config` and `key_of` are ignored, and so are the extras that @machine supplies. Without
- * `http`, the errors of `routes` are sent as by skein_http_errors_as_json.
+ * `machine_config` and `key_of` are ignored, and so are the handlers and extras that @machine
+ * supplies. Without `http`, the errors of `routes` are sent as by skein_http_errors_as_json.
  */
 int skein_typed_main(const struct skein_typed_machine *machine,
                      const struct skein_node_options *options, int argc, char **argv);
@@ -309,6 +398,18 @@ struct skein_typed_request {
 int skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request *request,
                        uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* skein_typed_send - send @request as the `data` of @how. For a handler, its text has no name.
+ * **Returns** as skein_outbox_send; -SKEIN_EFORMAT also before the request's edition. */
+int skein_typed_send(const struct skein_typed_request *request,
+                     const struct skein_outbox_message *how) SKEIN_MUST_CHECK;
+
+/* skein_typed_explain - get the causes of an error of skein_typed_send or skein_outbox_cancel. */
+const char *skein_typed_explain(int rc);
+
+/* skein_typed_put_result - in a handler, make the command @result that of @message. */
+void skein_typed_put_result(const struct skein_delivery *message,
+                            const struct skein_typed_request *result);
+
 /* skein_rows_get, skein_rows_put, skein_rows_remove, skein_rows_next, skein_rows_after,
  * skein_rows_page, skein_rows_migrating, skein_rows_follow, skein_rows_changed - the functions of
  * SKEIN_TABLE, without their checks of types. */
@@ -345,6 +446,17 @@ int skein_rows_changed(const struct skein_typed_table *table,
     {.type = skein_type_of_##tag, .is_command = true,                                              \
      .function = _Generic(&(fn),                                                                   \
          int (*)(struct skein_step *, const struct tag *): (void (*)(void))(fn)), __VA_ARGS__}
+#define SKEIN_OUTLET_(tag, fn, ...)                                                                \
+    .type = skein_type_of_##tag,                                                                   \
+    .function = _Generic(&(fn), int (*)(struct skein_attempt *, __VA_ARGS__): (void (*)(void))(fn))
+#define SKEIN_HANDLER_(tag, result_tag, fn, ...)                                                   \
+    {SKEIN_OUTLET_(tag, fn, const struct tag *, struct result_tag *),                              \
+     .result = skein_type_of_##result_tag, .options = {.arg = NULL, __VA_ARGS__}}
+#define SKEIN_EFFECT_(tag, fn, ...)                                                                \
+    {SKEIN_OUTLET_(tag, fn, const struct tag *), .options = {.arg = NULL, __VA_ARGS__}}
+#define SKEIN_EXPORT_(tag, fn, ...)                                                                \
+    {SKEIN_OUTLET_(tag, fn, struct tag *, size_t), .is_export = true,                              \
+     .options = {.arg = NULL, __VA_ARGS__}}
 
 #define SKEIN_INLINE_ __attribute__((unused)) static inline
 #define SKEIN_TABLE_(table, K, V)                                                                  \

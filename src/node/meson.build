@@ -12,7 +12,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'copy.c', 'credentials.c', 'departure.c', 'feed.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
   'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   token_sources, 'typed/adoption.c', 'typed/call.c',
-  'typed/feed.c', 'typed/keys.c', 'typed/machine.c', 'typed/schema.c', 'typed/step.c',
+  'typed/feed.c', 'typed/keys.c', 'typed/machine.c', 'typed/message.c', 'typed/schema.c', 'typed/step.c',
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',
   'ports/checks.c', 'ports/messaging' + (have_msg ? '.c' : '_off.c'), 'ports/ports.c',
   'ports/stream.c',

@@ -11,6 +11,8 @@ const char *rewrite_in_c(const char *stored, enum skein_encoding encoding,
 bool understands_in_c(struct skein_bytes other, struct skein_bytes own, struct skein_bytes request);
 int describe_in_c(struct skein_typed_setup *setup);
 int64_t deposit_in_c(struct skein_node *node, const char *account, int32_t cents);
+int pay_in_c(struct skein_node *node, const char *account, int32_t cents);
+void note_outside(const char *language, const char *account, const char *what);
 
 /* **Returns** the tree that C++ has @stored, as C writes it, or NULL. */
 const char *
@@ -90,11 +92,74 @@ list_amounts(struct skein_step *step, const struct statement *statement, struct 
     return 0;
 }
 
+struct pay {
+    const char *account;
+    int32_t cents;
+};
+struct charge {
+    const char *account;
+    int32_t cents;
+};
+struct note {
+    const char *account, *text;
+};
+SKEIN_STRUCT(pay, SKEIN_MEMBER(account), SKEIN_MEMBER(cents))
+SKEIN_STRUCT(charge, SKEIN_MEMBER(account), SKEIN_MEMBER(cents))
+SKEIN_STRUCT(note, SKEIN_MEMBER(account), SKEIN_MEMBER(text))
+
+static int
+apply_pay(struct skein_step *step, const struct pay *pay)
+{
+    const struct deposit fee = {"shop", pay->cents}, small = {pay->account, 100},
+                         large = {pay->account, 1000};
+    const struct charge charge = {pay->account, pay->cents}, hopeless = {pay->account};
+    const struct note first = {pay->account, "a"}, second = {pay->account, "b"};
+    skein_step_send(step, SKEIN_AS(deposit, &fee));
+    skein_step_schedule(step, "bonus", step->now_ms + 200, SKEIN_AS(deposit, &large));
+    skein_step_schedule(step, "bonus", step->now_ms + 400, SKEIN_AS(deposit, &small));
+    skein_step_schedule(step, "mistake", 0, SKEIN_AS(deposit, &large));
+    skein_step_set_sender(step, SKEIN_AS(pay, pay));
+    skein_step_cancel(step, "mistake");
+    skein_step_send(step, SKEIN_AS(charge, &hopeless));
+    /* A name needs a due time. */
+    const struct skein_send_options options = {.idempotency_key = "own",
+                                               .name = pay->cents == 0 ? "name" : NULL};
+    skein_step_send_with(step, &options, SKEIN_AS(charge, &charge));
+    skein_step_send(step, SKEIN_AS(note, &first));
+    skein_step_send(step, SKEIN_AS(note, &second));
+    return pay->cents > 9 ? 402 : 0;
+}
+
+static int
+charge_card(struct skein_attempt *attempt, const struct charge *charge, struct deposit *result)
+{
+    if (charge->cents == 0)
+        return skein_attempt_fail(attempt, -SKEIN_EREFUSED, "no amount for %s", charge->account);
+    if (attempt->messages->attempt == 1)
+        return 503;
+    note_outside("C", charge->account, attempt->messages->id);
+    *result = (struct deposit){charge->account, charge->cents};
+    return 201;
+}
+
+static int
+export_notes(struct skein_attempt *attempt, struct note *notes, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        note_outside("C", notes[i].account, notes[i].text);
+    return 0;
+}
+
 static const struct skein_typed_machine bank = {
     .name = "bank",
     .requests =
         SKEIN_REQUESTS(SKEIN_COMMAND(deposit, total, apply_deposit, SKEIN_NAMED("Deposit")),
+                       SKEIN_ACTION(pay, apply_pay, SKEIN_NAMED("Pay")),
                        SKEIN_QUERY(statement, amounts, list_amounts, SKEIN_NAMED("Statement"))),
+    .handlers = SKEIN_HANDLERS(
+        SKEIN_HANDLER(charge, deposit, charge_card, SKEIN_NAMED("Charge"), .concurrency = 2),
+        SKEIN_EXPORT(note, export_notes, SKEIN_NAMED("Note"))),
+    .outbox_edition = 1,
     .tables = SKEIN_TABLES(&totals, &entries),
     .routed_by = "account",
     .record = SKEIN_RECORD(deposit)};
@@ -120,4 +185,15 @@ deposit_in_c(struct skein_node *node, const char *account, int32_t cents)
     if (rc < 0)
         return caller.status ? -caller.status : rc;
     return total.cents;
+}
+
+/* **Returns** 0, an error, or minus the status of a refusal. */
+int
+pay_in_c(struct skein_node *node, const char *account, int32_t cents)
+{
+    SKEIN_LOCAL_ARENA(arena);
+    struct skein_caller caller = {.machine = &bank, .arena = &arena, .node = node};
+    struct pay pay = {account, cents};
+    int rc = skein_typed_call(&caller, SKEIN_AS(pay, &pay), SKEIN_NO_REPLY, SKEIN_NEVER);
+    return caller.status ? -caller.status : rc;
 }

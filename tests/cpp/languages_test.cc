@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Goal: C and C++ write the same bytes for the same value, and the two versions of one service form
-// a cluster and open each other's data. languages.c is the other side.
+// a cluster, open each other's data and handle each other's messages. languages.c is the other
+// side.
 #include "skein/node.hpp"
 
 #pragma GCC diagnostic push
@@ -11,6 +12,7 @@
 #include "skein/typed.h"
 #pragma GCC diagnostic pop
 
+#include <map>
 #include <random>
 #include <set>
 
@@ -19,6 +21,17 @@ extern "C" const char *rewrite_in_c(const char *stored, skein_encoding encoding,
 extern "C" bool understands_in_c(skein_bytes other, skein_bytes own, skein_bytes request);
 extern "C" int describe_in_c(skein_typed_setup *setup);
 extern "C" int64_t deposit_in_c(skein_node *node, const char *account, int32_t cents);
+extern "C" int pay_in_c(skein_node *node, const char *account, int32_t cents);
+
+// What the handlers have seen for each account, and in which languages they have run.
+static std::map<std::string, std::string> outside;
+static std::set<std::string> handling_languages;
+
+extern "C" void note_outside(const char *language, const char *account, const char *what)
+{
+    handling_languages.insert(language);
+    outside[account] += what;
+}
 
 namespace {
 
@@ -243,9 +256,29 @@ struct Entry {
     SKEIN_FIELDS(cents, account, note)
 };
 
+struct Pay {
+    string account;
+    int32_t cents;
+    SKEIN_FIELDS(account, cents)
+};
+
+struct Charge {
+    string account;
+    int32_t cents;
+    SKEIN_FIELDS(account, cents)
+};
+
+struct Note {
+    string account, text;
+    SKEIN_FIELDS(account, text)
+};
+
 struct Bank : skein::machine<Deposit> {
     static constexpr const char *name = "bank";
-    using commands = skein::one_of<Deposit>;
+    static constexpr uint16_t outbox_edition = 1;
+    using commands = skein::one_of<Deposit, Pay>;
+    using messages = skein::one_of<Charge, Note>;
+    skein::outbox<Bank> outbox;
     using queries = skein::one_of<Statement>;
     skein::table<string, int64_t> totals{this, "totals"};
     skein::table<Entry, Tree, 1> entries{this, "entries"};
@@ -261,6 +294,22 @@ struct Bank : skein::machine<Deposit> {
         entries.put({deposit.cents, deposit.account, "in"}, tree);
         emit(deposit.account, deposit);
         return tree.whole < 0 ? throw skein::http_error(409, "too little") : tree.whole;
+    }
+
+    void apply(const Pay &pay)
+    {
+        outbox.send(Deposit{"shop", pay.cents});
+        outbox.schedule("bonus", now_ms() + 200, Deposit{pay.account, 1000});
+        outbox.schedule("bonus", now_ms() + 400, Deposit{pay.account, 100});
+        outbox.schedule("mistake", 0, Deposit{pay.account, 1000});
+        outbox.set_sender(pay.account);
+        outbox.cancel("mistake");
+        outbox.send(Charge{pay.account, 0});
+        outbox.send(Charge{pay.account, pay.cents}, {pay.cents == 0 ? "name" : "", 0, "own"});
+        outbox.send(Note{pay.account, "a"});
+        outbox.send(Note{pay.account, "b"});
+        if (pay.cents > 9)
+            throw skein::http_error(402, "Payment Required");
     }
 
     vector<int32_t> query(const Statement &statement) const
@@ -319,14 +368,71 @@ void transactions_are_whole(const skein::node<Bank> &node)
     expect_same(move(1), "[4]");
 }
 
-// The simulator compares the replicas' changes, records and replies after each command.
-void use_bank(skein_node *node, bool is_c, const char *account, int life)
+void add_handlers(skein::service<Bank> &service)
+{
+    service.handle<Charge>([](const skein::delivery<Charge> &charge) {
+        const auto &[account, cents] = charge.message;
+        if (cents == 0)
+            throw skein::call_error(-SKEIN_EREFUSED, "no amount for " + account);
+        if (charge.attempt == 1)
+            throw std::runtime_error("not yet");
+        note_outside("C++", account.c_str(), charge.id.c_str());
+        return Deposit{account, cents};
+    });
+    service.handle_batches<Note>([](const auto &notes) {
+        for (const skein::delivery<Note> &note : notes)
+            note_outside("C++", note.message.account.c_str(), note.message.text.c_str());
+    });
+}
+
+int pay_in_cpp(skein_node *node, const char *account, int32_t cents)
+{
+    try {
+        return skein::node<Bank>(node).write(Pay{account, cents}), 0;
+    } catch (const skein::http_error &error) {
+        return -error.status();
+    } catch (const skein::call_error &error) {
+        return error.code();
+    }
+}
+
+bool has_failed(skein_node *node, const string &reason)
+{
+    char *list = nullptr, why[SKEIN_WHY_BYTES_MAX];
+    const int rc = skein_node_manage(node, "list-failed-messages", nullptr, &list, why);
+    const bool is_listed = rc == 0 && std::strstr(list, reason.c_str());
+    skein_free(list);
+    return is_listed;
+}
+
+// Only the last payment is kept. It gets the result of its charge and the second bonus.
+void messages_arrive(skein_node *node, bool is_c, const string &account, int64_t shop_total)
+{
+    auto pay = is_c ? pay_in_c : pay_in_cpp;
+    const vector<int> results = {pay(node, account.c_str(), 10), pay(node, account.c_str(), 0),
+                                 pay(node, account.c_str(), 7)};
+    expect_same(skein::to_json(results), skein::to_json(vector{-402, -SKEIN_EINVALID, 0}));
+    auto total = [&](const string &name) { return deposit_in_cpp(node, name.c_str(), 0); };
+    while (total(account) < 107 || total("shop") < shop_total || outside[account].size() < 5 ||
+           !has_failed(node, "no amount for " + account))
+        (void)!skein_sleep(skein_deadline_in(100 * SKEIN_MS));
+    expect_same(skein::to_json(vector{total(account), total("shop")}),
+                skein::to_json(vector<int64_t>{107, shop_total}));
+    expect_same(outside[account], "abown");
+}
+
+void await_partitions(skein_node *node)
 {
     skein_partitions_status status{};
     while (skein_partitions_list(skein_node_partitions(node), &status, nullptr, 0,
                                  skein_deadline_in(SKEIN_SECOND)) < 0 ||
            !status.settled || status.partition_count < 2)
         (void)!skein_sleep(skein_deadline_in(100 * SKEIN_MS));
+}
+
+// The simulator compares the replicas' changes, records and replies after each command.
+void use_bank(skein_node *node, bool is_c, const char *account, int life)
+{
     auto deposit = is_c ? deposit_in_c : deposit_in_cpp;
     const vector<int64_t> totals = {deposit(node, account, 5), deposit(node, account, -2 - life),
                                     deposit(node, account, -9)};
@@ -335,11 +441,13 @@ void use_bank(skein_node *node, bool is_c, const char *account, int life)
                 life == 0 ? "[-2,5]" : "[-3,-2,5]");
 }
 
-// Each node changes its language for its second life.
+// Each node changes its language for its second life. In two further lives all nodes have the same
+// one, so that the handlers of both run, whichever nodes lead.
 int node_main(skein_sim *, uint32_t number, void *)
 {
     skein::service<Bank> in_cpp;
     in_cpp.options.transaction_edition = 1;
+    add_handlers(in_cpp);
     skein_typed_setup in_c;
     if (describe_in_c(&in_c) < 0)
         return 1;
@@ -351,14 +459,18 @@ int node_main(skein_sim *, uint32_t number, void *)
     for (string &flag : flags)
         argv.push_back(flag.data());
     unsigned nth = 0;
-    for (int life = 0; life < 2; life++) {
-        const bool is_c = (number + life) % 2;
+    for (int life = 0; life < 4; life++) {
+        const bool is_c = ((life < 2 ? number : 0) + life) % 2;
         skein_node *node = nullptr;
         char why[SKEIN_WHY_BYTES_MAX] = "";
         if (skein_node_open(&node, is_c ? &in_c.options : &in_cpp.options,
                             static_cast<int>(argv.size()), argv.data(), why) < 0)
             return expect_same(why, ""), 1;
-        use_bank(node, is_c, std::array{"", "ann", "é"}[number - 1], life);
+        await_partitions(node);
+        if (life < 2)
+            use_bank(node, is_c, std::array{"", "ann", "é"}[number - 1], life);
+        messages_arrive(node, is_c, "buyer-" + std::to_string(life * node_count + number),
+                        7 * node_count * (life + 1));
         if (number == 2 && life == 0)
             transactions_are_whole(skein::node<Bank>(node));
         meet(nth);
@@ -380,12 +492,13 @@ void both_languages_form_one_cluster()
         return node_main(sim, number, arg) != 0 ? 1 : skein_sleep(SKEIN_NEVER);
     };
     options.workload_main = [](skein_sim *, void *) {
-        while (arrival_count < 5 * node_count)
+        while (arrival_count < 9 * node_count)
             (void)!skein_sleep(skein_deadline_in(100 * SKEIN_MS));
         return skein_sleep(skein_deadline_in(SKEIN_SECOND));
     };
     skein_sim_result result{};
     expect_same(std::to_string(skein_sim_run(&options, &result)) + result.why, "0");
+    expect_same(skein::to_json(handling_languages), R"(["C","C++"])");
 }
 
 } // namespace

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "cluster/admin/schema.h"
 #include "node/machine.h"
+#include "replica/api/adapter.h"
 #include "skein/feed.h"
 #include "skein/sim_http.h"
 #include "tests/node/sites.h"
@@ -553,6 +554,17 @@ expect_refused(struct skein_typed_machine machine, const char *cause)
         fail_msg("%s", why);
 }
 
+struct notice {
+    const char *text;
+};
+SKEIN_STRUCT(notice, SKEIN_MEMBER(text))
+
+static int
+notify(struct skein_attempt *attempt, const struct notice *notice)
+{
+    return 0;
+}
+
 static void
 a_wrong_machine_does_not_start(void **state)
 {
@@ -572,7 +584,43 @@ a_wrong_machine_does_not_start(void **state)
                    "raise the machine's edition");
     expect_refused((struct skein_typed_machine){"a", requests, .on_timer = on_timer}, "both");
     expect_refused((struct skein_typed_machine){"a", requests, .feed_rows = &items}, "`tables`");
+    const struct skein_typed_outlet twice[] = {
+        SKEIN_EFFECT(notice, notify), SKEIN_EFFECT(notice, notify), {0}};
+    const struct skein_typed_outlet of_command[] = {{skein_type_of_clear}, {0}};
+    const struct skein_typed_outlet odd_result[] = {{skein_type_of_notice, skein_type_of_notice},
+                                                    {0}};
+    const struct skein_typed_outlet batched[] = {SKEIN_EFFECT(notice, notify, .batch_count = 2),
+                                                 {0}};
+    struct skein_typed_machine sender = {"a", SKEIN_REQUESTS(SKEIN_ACTION(clear, clear_shelf)),
+                                         .handlers = twice + 1};
+    expect_refused(sender, "outbox_edition");
+    sender.outbox_edition = 1;
+    expect_refused((sender.handlers = twice, sender), "listed twice");
+    expect_refused((sender.handlers = of_command, sender), "also a command");
+    expect_refused((sender.handlers = odd_result, sender), "one of the machine's commands");
+    expect_refused((sender.handlers = batched, sender), "SKEIN_EXPORT");
     assert_int_equal(skein_typed_main(&(struct skein_typed_machine){0}, NULL, 0, NULL), 1);
+}
+
+/* C++ relies on these bytes and errors too. */
+static void
+a_result_is_a_routed_command(void **state)
+{
+    const struct skein_typed_request request = {skein_bytes_static("{\"paid\":{}}", 11),
+                                                skein_bytes_static("ann", 3), .edition = 2};
+    struct wire_writer result = {0};
+    uint16_t edition = 3;
+    skein_typed_put_result(&(struct skein_delivery){.result = &(struct skein_reply){&result},
+                                                    .result_edition = &edition},
+                           &request);
+    wire_put_u8(&result, 0);
+    assert_string_equal((const char *)result.data, "3:ann {\"paid\":{}}");
+    assert_int_equal(edition, 2);
+    wire_writer_deinit(&result);
+
+    int rc = skein_typed_send(&request, &(struct skein_outbox_message){0});
+    assert_int_equal(rc, -SKEIN_EINVALID);
+    assert_non_null(strstr(skein_typed_explain(rc), "a command, a timer or a migration"));
 }
 
 /* Nodes keep each other's schemas on disk, so these lines must never change. */
@@ -664,6 +712,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(a_wrong_machine_does_not_start),
+                                       cmocka_unit_test(a_result_is_a_routed_command),
                                        cmocka_unit_test(the_schema_has_capacities_and_enumerators),
                                        cmocka_unit_test(the_parts_of_a_key_keep_their_order),
                                        cmocka_unit_test(keys_have_fixed_bytes),

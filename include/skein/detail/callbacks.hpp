@@ -227,8 +227,8 @@ template <class Machine> struct callbacks {
         return (instance.*Machine::feed_rows).name();
     }
 
-    template <class... Commands, class... Queries>
-    static std::string describe(one_of<Commands...>, one_of<Queries...>)
+    template <class... Commands, class... Queries, class... Messages>
+    static std::string describe(one_of<Commands...>, one_of<Queries...>, one_of<Messages...>)
     {
         schema out;
         (out.add<Commands>(path_of("command.", constant_name<Commands>)), ...);
@@ -242,6 +242,7 @@ template <class Machine> struct callbacks {
             out.add<typename Machine::record>("feed");
         if constexpr (has_rows)
             out.add_line("feed", std::string("rows of ") + feed_table());
+        (out.add<Messages>(path_of("message.", constant_name<Messages>)), ...);
         return out.text();
     }
 };

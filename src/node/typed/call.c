@@ -95,8 +95,8 @@ call_end(struct call *call, int rc)
 
 /* ---- requests, also those of C++ ---- */
 
-static void
-put_frame(struct wire_writer *frame, const struct skein_typed_request *request)
+void
+typed_put_frame(struct wire_writer *frame, const struct skein_typed_request *request)
 {
     if (request->key.count > 0) {
         char digits[DECIMAL_BYTES_MAX];
@@ -148,7 +148,7 @@ skein_typed_submit(const struct skein_caller *caller, struct skein_typed_request
 {
     USAGE_REQUIRE(caller && request, "it needs a caller and a request");
     struct wire_writer frame = {0};
-    put_frame(&frame, request);
+    typed_put_frame(&frame, request);
     struct skein_partition_request framed = {
         .command = frame.data, .command_bytes = frame.count, .write = request->is_command};
     framed.key_bytes = skein_key_of_request(frame.data, frame.count, &framed.key);

@@ -228,6 +228,8 @@ set_extras(struct skein_machine_extras *extras, const struct skein_typed_machine
     extras->routing_key = machine->routed_by ? skein_key_of_row : NULL;
     extras->migrate = machine->migrate ? typed_migrate : NULL;
     typed_set_timer(extras, machine->on_timer ? typed_next_timer_ms : NULL);
+    if (machine->outbox_edition > 0)
+        extras->outbox_edition = machine->outbox_edition;
     extras->feed_rows = machine->feed_rows ? machine->feed_rows->name : NULL;
     if ((machine->record || machine->feed_rows) && extras->feed_edition == 0)
         extras->feed_edition = 1;
@@ -262,6 +264,8 @@ skein_typed_init(struct skein_typed_setup *setup, const struct skein_typed_machi
 
     struct wire_writer schema = {0};
     int rc = typed_describe(machine, &schema, out_why);
+    if (rc == 0 && machine->handlers)
+        typed_set_handlers(setup, machine);
     if (rc == 0 && machine->untyped)
         rc = adoption_init(setup, machine, out_why);
     if (rc < 0)

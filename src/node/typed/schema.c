@@ -234,6 +234,31 @@ add_part_names(struct schema *schema, const struct skein_typed_table *table)
     }
 }
 
+/* Waiting messages are stored, so their types may change only as those of rows may. */
+static void
+add_outlets(struct schema *schema)
+{
+    const struct skein_typed_machine *machine = schema->machine;
+    for (const struct skein_typed_outlet *at = machine->handlers; at && at->type; at++) {
+        const char *tag = at->type()->name;
+        require(schema, machine->outbox_edition > 0,
+                "`handlers` need the machine's outbox_edition");
+        bool is_unique = !typed_find_command(machine, at->type());
+        for (const struct skein_typed_outlet *other = machine->handlers; other < at; other++)
+            is_unique &= strcmp(other->type()->name, tag) != 0;
+        require(
+            schema, is_unique,
+            "the message %.100s is listed twice, or is also a command; give each its own struct",
+            tag);
+        require(schema, !at->result || typed_find_command(machine, at->result()),
+                "the result of the handler of %.100s must be one of the machine's commands", tag);
+        require(schema, at->is_export || at->options.batch_count == 0,
+                "the handler of %.100s has a batch_count; make it a SKEIN_EXPORT", tag);
+        enter_root(schema, "message", outlet_name(at));
+        add_struct(schema, at->type(), false, NULL);
+    }
+}
+
 static void
 add_table(struct schema *schema, const struct skein_typed_table *table)
 {
@@ -303,6 +328,7 @@ typed_describe(const struct skein_typed_machine *machine, struct wire_writer *ou
         add_struct(&schema, machine->record(), false, NULL);
     if (machine->feed_rows)
         add_line(&schema, false, "rows of %.100s", machine->feed_rows->name);
+    add_outlets(&schema);
     wire_put_u8(out, 0);
     wire_writer_deinit(&schema.path);
     return out_why[0] ? -SKEIN_EINVALID : 0;

@@ -26,6 +26,12 @@ handler_name(const struct skein_typed_handler *handler)
     return handler->name ? handler->name : handler->type()->name;
 }
 
+static inline const char *
+outlet_name(const struct skein_typed_outlet *outlet)
+{
+    return outlet->options.name ? outlet->options.name : outlet->type()->name;
+}
+
 /* ---- adoption.c ---- */
 
 /* adoption_init - change the finished @setup of a machine that has `untyped`.
@@ -41,6 +47,9 @@ int adoption_wait(struct skein_node *node, struct bytes routing_key,
 /* ---- call.c ---- */
 
 struct skein_node *caller_node(const struct skein_caller *caller);
+
+/* typed_put_frame - append @request as the machine gets it, with its routing key in front. */
+void typed_put_frame(struct wire_writer *frame, const struct skein_typed_request *request);
 
 /* ---- keys.c ---- */
 
@@ -95,6 +104,15 @@ bool typed_is_timer(const void *command, size_t count);
 /* typed_set_timer - give @extras the timer's command, or no timer if @next_timer_ms is NULL. */
 void typed_set_timer(struct skein_machine_extras *extras, uint64_t (*next_timer_ms)(void *table));
 
+/* ---- message.c ---- */
+
+/* typed_find_command - the command of @machine that has @type, or NULL. */
+const struct skein_typed_handler *typed_find_command(const struct skein_typed_machine *machine,
+                                                     const struct skein_type *type);
+
+/* typed_set_handlers - give the options of @setup the `handlers` of @machine. */
+void typed_set_handlers(struct skein_typed_setup *setup, const struct skein_typed_machine *machine);
+
 /* ---- schema.c ---- */
 
 /* typed_describe - check @machine, and write its schema, with a NUL.
@@ -110,9 +128,10 @@ struct step {
     struct skein_table *table;
     bool writes;
     struct skein_arena arena;
-    struct wire_writer key; /* of the row at hand */
-    struct refusal reason;  /* of skein_step_refuse */
-    struct refusal failure; /* the first invalid change, if `code` is not 0 */
+    struct wire_writer key;    /* of the row at hand */
+    struct refusal reason;     /* of skein_step_refuse */
+    struct refusal failure;    /* the first invalid change, if `code` is not 0 */
+    struct skein_bytes sender; /* of skein_step_set_sender */
     struct migration *migration;
     uint32_t slot_end; /* in `convert`, one more than the hash slot of the untyped row; or 0 */
 };
