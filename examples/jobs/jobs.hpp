@@ -6,7 +6,8 @@
 //       +---- waiting               after a failure, or when the lease has expired
 //
 // Every command is safe to repeat, so a client that gets no answer asks another node.
-#pragma once
+#ifndef JOBS_HPP
+#define JOBS_HPP
 #include <skein/node.hpp>
 
 using std::optional, std::string, std::tuple;
@@ -56,6 +57,12 @@ struct Report {
     SKEIN_FIELDS(queue, worker, id, attempt, result, error, trace, progress, lease_ms, take_next)
 };
 
+// The service sends this to itself, for the moment at which a job's `due_ms` has come.
+struct Due {
+    string queue, id;
+    SKEIN_FIELDS(queue, id)
+};
+
 struct Answer {
     bool accepted;
     optional<Job> job;
@@ -74,21 +81,22 @@ struct List {
 
 struct Jobs : skein::machine<Change> {
     static constexpr const char *name = "jobs";
+    static constexpr uint16_t edition = 2, outbox_edition = 2;
     static constexpr uint64_t retention_ms = 3600 * 1000; // of a job that is done or dead
-    using commands = skein::one_of<Submit, Take, Report>;
+    using commands = skein::one_of<Submit, Take, Report, Due>;
     using queries = skein::one_of<Get, List, Take>;
 
-    // A queue lives in one partition. Each key begins with the queue, except those of the timers.
+    // A queue lives in one partition, so each key begins with the queue.
     template <class Request> static string routing_key(const Request &request)
     {
         return request.queue;
     }
     skein::table<tuple<string, string>, Job> jobs{this, "jobs"};
     skein::table<string, uint64_t> serials{this, "serials"};
-    // These give the ids of jobs: by priority and age, by worker, and by deadline.
+    // These give the ids of jobs: by priority and age, and by worker.
     skein::table<tuple<string, int64_t, uint64_t>, string> ready{this, "ready"};
     skein::table<tuple<string, string>, string> held{this, "held"};
-    skein::table<tuple<uint64_t, string, string>, skein::none, 1> timers{this, "timers"};
+    skein::outbox<Jobs> outbox;
 
     Answer apply(const Submit &submit)
     {
@@ -132,26 +140,17 @@ struct Jobs : skein::machine<Change> {
         return {true, {}};
     }
 
-    uint64_t next_timer_ms() const
+    void apply(const Due &due)
     {
-        auto first = timers.first();
-        return first ? std::get<0>(first->first) : UINT64_MAX;
-    }
-
-    void on_timer()
-    {
-        for (int count = 0; count < 128 && next_timer_ms() <= now_ms(); count++) {
-            auto [due_ms, queue, id] = timers.first()->first;
-            Job job = unlist(jobs.get({queue, id}).value());
-            if (job.state == "leased")
-                retry(job);
-            else if (job.state == "waiting")
-                change(job, "ready", 0);
-            else
-                jobs.remove({queue, id});
-            if (!jobs.first(queue))
-                serials.remove(queue);
-        }
+        Job job = unlist(jobs.get({due.queue, due.id}).value());
+        if (job.state == "leased")
+            retry(job);
+        else if (job.state == "waiting")
+            change(job, "ready", 0);
+        else
+            jobs.remove({due.queue, due.id});
+        if (!jobs.first(due.queue))
+            serials.remove(due.queue);
     }
 
     Job query(const Get &get) const
@@ -175,6 +174,37 @@ struct Jobs : skein::machine<Change> {
         return held.get({take.queue, take.worker}) || ready.first(take.queue);
     }
 
+    // Edition 1 had no messages, and listed the jobs by their deadlines instead. Its rule still
+    // serves while an older node runs, and when its log is replayed.
+    skein::table<tuple<uint64_t, string, string>, skein::none, 1> timers{this, "timers"};
+
+    uint64_t next_timer_ms() const
+    {
+        auto first = edition_in_force() < 2 ? timers.first() : std::nullopt;
+        return first ? std::get<0>(first->first) : UINT64_MAX;
+    }
+
+    void on_timer()
+    {
+        for (int count = 0; count < 128 && next_timer_ms() <= now_ms(); count++) {
+            auto [due_ms, queue, id] = timers.first()->first;
+            apply(Due{queue, id});
+        }
+    }
+
+    // Commands run between the steps, so a row counts only if its job still has that deadline.
+    void migrate(skein::migration &step)
+    {
+        for (const auto &[key, none] : step.rows(timers)) {
+            const auto &[due_ms, queue, id] = key;
+            timers.remove(key);
+            outbox.set_sender(queue);
+            if (auto job = jobs.get({queue, id});
+                job && job->state != "ready" && job->due_ms == due_ms)
+                outbox.schedule(id, due_ms, Due{queue, id});
+        }
+    }
+
   private:
     static Change summary(const Job &job)
     {
@@ -191,8 +221,10 @@ struct Jobs : skein::machine<Change> {
         jobs.put({job.queue, job.id}, job);
         if (state == "ready")
             ready.put({job.queue, -int64_t{job.priority}, job.serial}, job.id);
-        else
+        else if (edition_in_force() < 2)
             timers.put({job.due_ms, job.queue, job.id});
+        else // This replaces the job's previous deadline. A job that is ready has none left.
+            outbox.schedule(job.id, job.due_ms, Due{job.queue, job.id});
         if (state == "leased")
             held.put({job.queue, job.worker}, job.id);
         emit(job.queue + "/" + job.id + "/", summary(job));
@@ -203,7 +235,7 @@ struct Jobs : skein::machine<Change> {
     {
         if (job.state == "ready")
             ready.remove({job.queue, -int64_t{job.priority}, job.serial});
-        else
+        else if (edition_in_force() < 2)
             timers.remove({job.due_ms, job.queue, job.id});
         if (job.state == "leased")
             held.remove({job.queue, job.worker});
@@ -218,3 +250,5 @@ struct Jobs : skein::machine<Change> {
             change(job, "dead", retention_ms);
     }
 };
+
+#endif

@@ -3,10 +3,12 @@
 #include "../../examples/jobs/jobs.hpp"
 
 struct NextJobs : Jobs {
-    static constexpr uint16_t edition = 2;
+    static constexpr uint16_t edition = 3;
 
     void migrate(skein::migration &step)
     {
+        if (step.edition() < 3)
+            return Jobs::migrate(step);
         for (auto &[key, job] : step.rows(jobs)) {
             job.trace = "migrated";
             jobs.put(key, job);

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Goal: in examples/jobs, no worker waits for another one's write, a new job wakes only one idle
-// worker of a node, and a queue that has ended leaves nothing behind.
+// worker of a node, and a queue that has ended leaves nothing behind. An upgrade from 0.10.0 turns
+// its rows of timers into messages, and loses no deadline.
 #include "../../examples/jobs/jobs.hpp"
 
 #include <malloc.h>
@@ -113,6 +114,43 @@ struct Client {
                "the heap has grown by " + to_string(after - before) + " bytes");
     }
 
+    bool has_timers()
+    {
+        const char *page = "";
+        expect(skein_sim_manage(sim, "browse-rows", R"({"table":"timers"})", &page) == 0, page);
+        return !strstr(page, R"("rows":[])");
+    }
+
+    // The jobs are more than one step of the migration visits.
+    void upgrade_keeps_deadlines()
+    {
+        const int count = 100;
+        const uint32_t lease_ms = 20000;
+        together(count, [&](int n) {
+            submit("old" + to_string(n % 3), to_string(n));
+            call(Take{"old" + to_string(n % 3), "w" + to_string(n), lease_ms});
+        });
+        Job renewed = call(Take{"old0", "w0"}).job.value();
+        for (uint32_t node = 3; node >= 1; node--) {
+            expect(has_timers(), "the timers have gone while an older node ran");
+            call(Report{"old0", "w0", renewed.id, renewed.attempt, {}, {}, {}, {}, 10 * lease_ms});
+            skein_sim_set_command(sim, node, "./jobs.so --listen 0.0.0.0:7001");
+            skein_sim_restart(sim, node);
+            sleep_ms(3000);
+        }
+        while (has_timers())
+            sleep_ms(100);
+        auto expect_states = [&](const string &state) {
+            together(count, [&](int n) {
+                Job job = submit("old" + to_string(n % 3), to_string(n));
+                expect(job.state == (job.id == renewed.id ? "leased" : state), skein::to_json(job));
+            });
+        };
+        expect_states("leased");
+        sleep_ms(lease_ms);
+        expect_states("ready");
+    }
+
     void ended_queue_loses_its_counter()
     {
         submit("brief", "a");
@@ -139,11 +177,13 @@ workload(skein_sim *sim, void *)
     Client client{sim};
     client.connect();
     sleep_ms(3000);
+    client.upgrade_keeps_deadlines();
     client.idle_queues_take_no_memory();
     client.one_job_wakes_one_worker();
     client.slow_writes_overlap("backlog", 1000, 0);
     client.slow_writes_overlap("burst", 0, 100);
     client.ended_queue_loses_its_counter();
+    client.expect(!client.has_timers(), "a timer has been written since the upgrade");
     return 0;
 }
 
@@ -153,7 +193,7 @@ main()
     skein_sim_options options = SKEIN_SIM_OPTIONS_INIT;
     skein_sim_setup setup = SKEIN_SIM_SETUP_INIT;
     skein_sim_result result;
-    setup.cluster = "./jobs.so --listen 0.0.0.0:7001";
+    setup.cluster = "./jobs_released.so --listen 0.0.0.0:7001";
     options.workload_main = workload;
     options.faults = 0;
     if (skein_sim_run_with(&options, &setup, &result) == 0 && result.verdict == SKEIN_SIM_PASSED)

@@ -53,9 +53,11 @@ if have_cluster and have_msg and have_quic and not link_static
       depends: [jobs_module, libskein_files], workdir: meson.current_build_dir(),
       suite: [run[1], 'unsanitized'], timeout: 3600)
   endforeach
+  jobs_released = shared_module('jobs_released', 'jobs_released.cc', name_prefix: '',
+    dependencies: [skein_dep, jansson, without_debug_info], kwargs: jobs_build)
   test('cpp/jobs_workers', executable('cpp_jobs_workers_test', 'jobs_workers_test.cc',
     dependencies: [skein_sim_dep, jansson, without_debug_info], kwargs: jobs_build),
-    depends: [jobs_module, libskein_files], workdir: meson.current_build_dir(),
+    depends: [jobs_module, jobs_released, libskein_files], workdir: meson.current_build_dir(),
     suite: ['long', 'unsanitized'], timeout: 300)
 endif
 
