@@ -99,6 +99,21 @@ endif
 
 # tests/cpp builds this one, because the library's own build needs no C++ compiler.
 install_subdir('jobs', install_dir: get_option('datadir') / 'doc/skein/examples')
+install_subdir('tickets', install_dir: get_option('datadir') / 'doc/skein/examples')
+executable('tickets_reporter', 'tickets/reporter.c', kwargs: example, dependencies: [telemetry, db])
+if have_cluster and have_quic and not link_static and build_tests
+  tickets_modules = [shared_module('provider', 'tickets/provider.c', name_prefix: '', dependencies: skein_dep)]
+  foreach name, version : {'tickets': 1, 'tickets2': 2}
+    tickets_modules += shared_module(name, 'tickets/machine.c', 'tickets/service.c', name_prefix: '',
+      c_args: '-DVERSION=@0@'.format(version), dependencies: skein_dep)
+  endforeach
+  tickets_sim = executable('tickets_simulate', 'tickets/simulate.c', dependencies: skein_sim_dep)
+  foreach name, run : {'tickets': ['4', 'long'], 'tickets_soak': ['1000', 'soak']}
+    test('examples/' + name, tickets_sim, args: ['--seeds', run[0], '--jobs', '1'],
+      depends: [tickets_modules, libskein_files], workdir: meson.current_build_dir(),
+      suite: [run[1], 'unsanitized'], timeout: 7200)
+  endforeach
+endif
 install_subdir('counters', install_dir: get_option('datadir') / 'doc/skein/examples')
 example_counters = executable('counters', 'counters/counters.c', kwargs: example, dependencies: node)
 executable('counters_simulate', 'counters/simulate.c', kwargs: example,
