@@ -32,9 +32,9 @@ class Side:
     generator: str
     more: tuple[object, ...] = ()
 
-    def load(self, kind: str, clients: int) -> Run:
+    def load(self, kind: str, clients: int, name: str = "") -> Run:
         pids, ports = zip(*((self.group.processes[n].pid, self.group.base + n) for n in NODES), strict=True)
-        text = output(self.generator, kind, next(QUEUES), int(1000 * self.session.form.seconds), clients,
+        text = output(self.generator, kind, name or next(QUEUES), int(1000 * self.session.form.seconds), clients,
                       *pids, *ports, *self.more)
         count, seconds, servers_cpu, own_cpu = map(float, text.split())
         return {"per_sec": count / seconds, "cpu_us": servers_cpu * 1e6 / count, "generator_us": own_cpu * 1e6 / count}

@@ -3,8 +3,10 @@
 // The loads of load.c for the peers: jobs for NATS JetStream, and changes for etcd's watchers.
 // That file describes the loads, the arguments and the output. The load "batches" is "jobs" in the
 // way that NATS recommends for throughput: with few connections, and workers that fetch ahead.
+// In "export" and "bulk-export", a new consumer reads a stream that has so many RECORDS.
 //
 //	peers jobs|batches|feed NAME MILLISECONDS CLIENTS PID PID PID PORT PORT PORT
+//	peers export|bulk-export NAME MILLISECONDS RECORDS PID PID PID PORT PORT PORT
 package main
 
 import (
@@ -29,6 +31,7 @@ import (
 
 const (
 	nodeCount, followerCount, payloadBytes = 3, 1000, 256
+	batchCount                             = 500
 	settling, patience                     = 200 * time.Millisecond, time.Minute
 )
 
@@ -37,6 +40,7 @@ var (
 	duration    time.Duration
 	clientCount int
 	pids, ports []string
+	watchdog    *time.Timer
 	background  = context.Background()
 )
 
@@ -94,8 +98,8 @@ func connect(client int) jetstream.JetStream {
 }
 
 // The first attempts fail until the servers have elected a leader.
-func createQueue(js jetstream.JetStream) jetstream.Consumer {
-	stream := jetstream.StreamConfig{Name: name, Subjects: []string{name}, Retention: jetstream.WorkQueuePolicy,
+func createStream(js jetstream.JetStream, retention jetstream.RetentionPolicy) {
+	stream := jetstream.StreamConfig{Name: name, Subjects: []string{name}, Retention: retention,
 		Storage: jetstream.FileStorage, Replicas: nodeCount}
 	for began := time.Now(); ; time.Sleep(settling) {
 		attempt, cancel := context.WithTimeout(background, 2*time.Second)
@@ -108,8 +112,10 @@ func createQueue(js jetstream.JetStream) jetstream.Consumer {
 			log.Fatal(err)
 		}
 	}
-	consumer := must(js.CreateConsumer(background, name,
-		jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy}))
+}
+
+func createConsumer(js jetstream.JetStream, config jetstream.ConsumerConfig) jetstream.Consumer {
+	consumer := must(js.CreateConsumer(background, name, config))
 	require(len(consumer.CachedInfo().Cluster.Replicas) == nodeCount-1, "the consumer is not replicated")
 	return consumer
 }
@@ -147,7 +153,9 @@ func jobs(connectionCount int, work func(jetstream.JetStream, completion)) {
 	for index := range submitters {
 		submitters[index] = connect(index)
 	}
-	consumer := createQueue(submitters[0])
+	createStream(submitters[0], jetstream.WorkQueuePolicy)
+	consumer := createConsumer(submitters[0],
+		jetstream.ConsumerConfig{Durable: "workers", AckPolicy: jetstream.AckExplicitPolicy})
 	for index := range connectionCount {
 		go work(connect(index), func(header nats.Header, data []byte) {
 			require(len(data) == payloadBytes, "a job lacks its payload")
@@ -176,6 +184,45 @@ func jobs(connectionCount int, work func(jetstream.JetStream, completion)) {
 	for must(submitters[0].Stream(background, name)).CachedInfo().State.Msgs > 0 {
 		time.Sleep(settling)
 	}
+}
+
+// ---- exports ----
+
+// Only the first turn fills the stream, which keeps its records.
+func fill(js jetstream.JetStream, recordCount int) {
+	createStream(js, jetstream.LimitsPolicy)
+	payload := []byte(strings.Repeat("p", payloadBytes))
+	for left := recordCount - int(must(js.Stream(background, name)).CachedInfo().State.Msgs); left > 0; left -= batchCount {
+		for range min(left, batchCount) {
+			must(js.PublishAsync(name, payload))
+		}
+		<-js.PublishAsyncComplete()
+		watchdog.Reset(2 * patience)
+	}
+}
+
+func export(policy jetstream.AckPolicy, ackInterval int) {
+	js, recordCount := connect(0), clientCount
+	fill(js, recordCount)
+	consumer := createConsumer(js, jetstream.ConsumerConfig{Durable: "export", AckPolicy: policy, MaxAckPending: -1})
+	measure(func(time.Time) int {
+		count, done := 0, make(chan bool)
+		defer must(consumer.Consume(func(record jetstream.Msg) {
+			require(len(record.Data()) == payloadBytes, "a record lacks its payload")
+			if count++; count%ackInterval == 0 || count == recordCount {
+				check(record.Ack())
+			}
+			if count == recordCount {
+				close(done)
+			}
+		}, jetstream.PullMaxMessages(batchCount))).Stop()
+		<-done
+		for must(consumer.Info(background)).NumAckPending > 0 {
+			time.Sleep(time.Millisecond)
+		}
+		return recordCount
+	})
+	check(js.DeleteConsumer(background, name, "export"))
 }
 
 // ---- changes ----
@@ -232,15 +279,17 @@ func feed() {
 
 func main() {
 	loads := map[string]func(){
-		"jobs":    func() { jobs(clientCount, workSingly) },
-		"batches": func() { jobs(nodeCount, workInBatches) },
-		"feed":    feed,
+		"jobs":        func() { jobs(clientCount, workSingly) },
+		"batches":     func() { jobs(nodeCount, workInBatches) },
+		"feed":        feed,
+		"export":      func() { export(jetstream.AckExplicitPolicy, 1) },
+		"bulk-export": func() { export(jetstream.AckAllPolicy, batchCount) },
 	}
 	require(len(os.Args) == 5+2*nodeCount && loads[os.Args[1]] != nil,
-		"usage: peers jobs|batches|feed NAME MILLISECONDS CLIENTS PID PID PID PORT PORT PORT")
+		"usage: peers LOAD NAME MILLISECONDS COUNT PID PID PID PORT PORT PORT")
 	name, duration = os.Args[2], time.Duration(must(strconv.Atoi(os.Args[3])))*time.Millisecond
 	clientCount, pids, ports = must(strconv.Atoi(os.Args[4])), os.Args[5:5+nodeCount], os.Args[5+nodeCount:]
 	debug.SetGCPercent(400)
-	time.AfterFunc(duration+2*patience, func() { log.Fatal("a job or a change has not arrived") })
+	watchdog = time.AfterFunc(duration+2*patience, func() { log.Fatal("a job or a change has not arrived") })
 	loads[os.Args[1]]()
 }
