@@ -42,7 +42,7 @@
     for (; world.awaited = #condition, !skein_cancelled() && !(condition);) \
     pause_for(20 * SKEIN_MS)
 
-enum kind { SEND_WORK, SEND_LIMITED, SEND_EXPORT, SEND_UNKNOWN, RESULT, NOTHING };
+enum kind { SEND_WORK, SEND_LIMITED, SEND_EXPORT, SEND_UNKNOWN, RESULT, NOTHING, SEND_ECHO };
 
 /* It concerns the messages from `first` to `end` that have its key. */
 struct command {
@@ -97,7 +97,9 @@ apply(void *table, const struct skein_command *given, struct skein_reply *reply)
     static const char *const names[] = {"work", "limited", "export", "unknown"};
     struct command command;
     memcpy(&command, given->data, sizeof command);
-    if (command.kind == NOTHING)
+    if (command.kind == SEND_ECHO && command.key < command.end)
+        skein_outbox_send(&(struct skein_outbox_message){.handler = "echo"});
+    if (command.kind >= NOTHING)
         return;
     /* The row makes a command that sends safe to repeat, and shows a repeated result. */
     bool is_repeated = skein_table_read(table, &command, sizeof command, &(char){0}, 0) >= 0;
@@ -193,6 +195,17 @@ handle_batch(void *arg, const struct skein_delivery *messages, size_t count, cha
     return rc;
 }
 
+/* Each message of the key 0 causes another one. */
+static int
+echo(void *arg, const struct skein_delivery *message, size_t count, char *out_why,
+     uint64_t deadline_ns)
+{
+    const struct command again = {message->key.data[0], SEND_ECHO, 0, 1};
+    skein_reply_put(message->result, &again, sizeof again);
+    world.applied_count += again.key != 0;
+    return pause_for(SKEIN_MS);
+}
+
 static struct skein_node_options
 options_of(const struct skein_machine_ops *machine, const struct skein_handler *handlers)
 {
@@ -221,6 +234,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
         {"work", handle, running_count, CONCURRENCY},
         {"limited", handle, running_count, .attempt_count_max = 3, .timeout_ns = SKEIN_SECOND},
         {"export", handle_batch, running_count, 2, BATCH_COUNT, .backoff_ns_max = SKEIN_SECOND},
+        {"echo", echo, .concurrency = 1},
         {0}};
     struct skein_node_options options = options_of(&machine, handlers);
     struct skein_node *node = NULL;
@@ -444,6 +458,29 @@ slow_handlers_keep_to_their_limit_and_may_call_back(void **state)
     run(0);
 }
 
+static void
+fill_one_key(struct skein_node *node)
+{
+    for (int i = 0; i < 300; i++)
+        REQUIRE(submit(node, (struct command){0, SEND_ECHO, 0, 1}) == 0);
+}
+
+static void
+echo_steps(void)
+{
+    send_messages(NOTHING, 0, 0);
+    run_errand(fill_one_key);
+    send_messages(SEND_ECHO, 0, 2);
+    AWAIT(world.applied_count == 1);
+}
+
+static void
+a_key_that_never_drains_starves_no_other(void **state)
+{
+    prepare(echo_steps, NULL);
+    run(0);
+}
+
 /* ---- failures ---- */
 
 static int
@@ -552,6 +589,11 @@ export_steps(void)
     REQUIRE(settle("drop-messages", 202) == 0);
     AWAIT(world.applied_count == free_count + 79);
     world.is_repaired = true;
+    AWAIT(world.applied_count == 999 - 70);
+    pause_for(3 * SKEIN_SECOND);
+    /* Only the messages behind 303 still wait, and they have an age. */
+    REQUIRE(cluster_has("\"messages_waiting\":69,"));
+    REQUIRE(!strstr(world.answer, "\"messages_failed\":1,\"message_age_seconds\":0"));
     REQUIRE(settle("retry-messages", 303) == 0);
     AWAIT(world.applied_count == 999);
 }
@@ -708,6 +750,7 @@ main(int argc, char **argv)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bad_input_is_explained),
         cmocka_unit_test(slow_handlers_keep_to_their_limit_and_may_call_back),
+        cmocka_unit_test(a_key_that_never_drains_starves_no_other),
         cmocka_unit_test(failures_are_retried_or_kept_for_the_operator),
         cmocka_unit_test(a_backlog_outlasts_an_outage_and_shows_in_health),
         cmocka_unit_test(a_failure_in_an_export_holds_up_only_its_key),

@@ -323,8 +323,9 @@ search_oldest(struct dispatch *dispatch, struct outbox_rows *rows)
             if (!row.message.holds && (*oldest_ms == 0 || since_ms < *oldest_ms))
                 *oldest_ms = since_ms;
             if (--left == 0)
-                outbox_put_next_queue(from, row.key);
-            outbox_cursor_skip_queue(&cursor, &row);
+                wire_put_raw(from, row.key.data, row.key.count);
+            else if (!row.message.holds) /* what waits behind a failed message counts too */
+                outbox_cursor_skip_queue(&cursor, &row);
         }
         outbox_cursor_close(&cursor);
     }

@@ -29,6 +29,7 @@
 #include "base/units.h"
 #include "core/backoff.h"
 #include "core/fiber/request.h"
+#include "core/story.h"
 #include "node/copy.h"
 #include "node/outbox/courier.h"
 #include "node/service.h"
@@ -40,7 +41,8 @@
 
 #define BATCH_COUNT_MAX 65536u
 #define BATCH_BYTES (1u << 20)
-#define DIVISION_COUNT 8u /* the parts into which a failed batch is divided */
+#define RUNNING_BYTES (32u << 20) /* of the messages in a handler's attempts */
+#define DIVISION_COUNT 8u         /* the parts into which a failed batch is divided */
 #define REMEMBERED_COUNT_MAX 4096u
 #define STEP_ROW_COUNT 1024u  /* a sweep yields after so many rows */
 #define QUEUE_ROW_COUNT 4096u /* it may leave a queue that keeps growing after so many */
@@ -83,6 +85,7 @@ struct pump {
     struct wire_writer prefix;
     struct sweep sweep;
     struct hash_table claims;
+    size_t running_bytes;
     uint32_t running_count;
     uint32_t remembered_count; /* of the claims with a failure_count */
     uint32_t streak_count;     /* of the failures without a claim since the last success */
@@ -416,6 +419,10 @@ call_handler(struct pump *pump, const struct skein_delivery *deliveries, uint32_
     skein_deadline_pop(&deadline);
     fiber_request_end(&request);
     pump->counts->running_count--;
+    if (story_is_on())
+        stand_in->story->tell("handler", 0, deliveries->data.data, deliveries->data.count,
+                              "%s, attempt %u%s -> %s", handler->name, deliveries->attempt,
+                              count > 1 ? " at a batch" : "", rc < 0 ? out_why : "done");
     return rc;
 }
 
@@ -444,9 +451,10 @@ attempt_main(void *arg)
     }
     mem_free(deliveries);
     mem_free(parcels);
+    pump->running_count--;
+    pump->running_bytes -= attempt->rows.count;
     wire_writer_deinit(&attempt->rows);
     mem_free(attempt);
-    pump->running_count--;
     skein_wake_one(&all->work);
     while (!skein_cancelled() && !all->is_committing && all->pending.command.count > 0)
         (void)commit(all);
@@ -463,6 +471,7 @@ launch(struct attempt *draft)
     *draft = (struct attempt){pump};
     if (skein_spawn(&pump->all->scope, "handler", attempt_main, attempt, SKEIN_STACK_LARGE) == 0) {
         pump->running_count++;
+        pump->running_bytes += attempt->rows.count;
         return;
     }
     /* The shard has no fiber to spare, so a later sweep takes these messages again. */
@@ -475,6 +484,12 @@ launch(struct attempt *draft)
 }
 
 /* ---- sweeps ---- */
+
+static bool
+is_saturated(const struct pump *pump)
+{
+    return pump->running_count >= pump->handler.concurrency || pump->running_bytes >= RUNNING_BYTES;
+}
 
 static bool
 is_full(const struct attempt *draft)
@@ -538,7 +553,7 @@ consider(struct attempt *draft, const struct outbox_row *row, struct claim **out
     uint32_t batch_count = claim ? claim->batch_count : amount_max(pump->handler.batch_count, 1u);
     if (batch_count != draft->batch_count)
         launch(draft);
-    if (pump->running_count >= pump->handler.concurrency)
+    if (is_saturated(pump))
         return VERDICT_STOP;
     if (!is_export && has_overstayed(pump, &row->message)) {
         pump->sweep.is_wanted = true;
@@ -620,7 +635,7 @@ static uint64_t
 next_step_ns(const struct pump *pump)
 {
     const struct sweep *sweep = &pump->sweep;
-    if (pump->running_count >= pump->handler.concurrency)
+    if (is_saturated(pump))
         return SKEIN_NEVER;
     if (sweep->is_running || sweep->is_wanted)
         return sweep->resume_ns;

@@ -6,6 +6,7 @@
 #include "cluster/admin/internal.h"
 #include "cluster/partition/api/api_failed.h"
 #include "replica/api/typed_text.h"
+#include "skein/struct.h"
 
 #define PAGE_COUNT 50
 /* Retrying or dropping all messages answers with a cursor after this time. */
@@ -112,14 +113,17 @@ printable(struct bytes raw)
 }
 
 static json_t *
-describe(const struct failed_message *one)
+describe(const struct failed_message *one, bool is_typed)
 {
     const struct outbox_message *message = &one->message;
+    struct bytes data = message->data;
+    if (is_typed) /* a command begins with its routing key, which its JSON has too */
+        data = bytes_of_public(skein_key_skip(data.data, data.count));
     return json_pack("{s:o,s:o,s:o,s:I,s:b,s:o,s:o,s:I}", "id", id_of(message->id), "key",
                      printable(message->from), "handler",
                      message->handler.count ? printable(message->handler) : json_null(), "sent_ms",
                      (json_int_t)message->sent_ms, "holds", message->holds, "reason",
-                     printable(message->reason), "data", printable(message->data), "data_bytes",
+                     printable(message->reason), "data", printable(data), "data_bytes",
                      (json_int_t)one->data_bytes);
 }
 
@@ -136,7 +140,7 @@ admin_list_failed_messages(struct admin_call *call)
     } else {
         json_t *list = json_array();
         for (uint32_t i = 0; i < page->count; i++)
-            json_array_append_new(list, describe(&page->list[i]));
+            json_array_append_new(list, describe(&page->list[i], admin_typed_machine(call->admin)));
         admin_reply(call, json_pack("{s:o,s:o}", "messages", list, "cursor",
                                     page->has_more ? id_of(page->from) : json_null()));
     }
