@@ -84,7 +84,7 @@ connection_count(const struct partition_shard *shard)
     for (uint32_t i = 0; i < MESH_BUCKETS; i++)
         list_for_each (link, &shard->mesh.peers[i]) {
             const struct mesh_peer *peer = LIST_ENTRY(link, struct mesh_peer, link);
-            count += peer->queues[0].up + peer->queues[1].up;
+            count += peer->diallers[0].conn.is_up + peer->diallers[1].conn.is_up;
         }
     return count;
 }

@@ -524,7 +524,6 @@ static void
 stop(struct replica_link *base)
 {
     struct sim_link *link = (struct sim_link *)base;
-    peer_node_stop(base->node);
     if (link->handler) {
         link->host->link = NULL;
         skein_scope_cancel(&link->scope);

@@ -43,8 +43,6 @@ struct peer_shard {
 
 /* peer_node_open - create `link->node` for the node @number, on the link's shard. */
 void peer_node_open(struct replica_link *link, uint32_t number);
-/* peer_node_stop - end the node's fibers, while the link can still send. Suspends. */
-void peer_node_stop(struct peer_node *node);
 /* peer_node_close - free @node, once the link delivers nothing more. Suspends. */
 void peer_node_close(struct peer_node *node);
 

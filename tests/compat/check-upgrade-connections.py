@@ -11,6 +11,8 @@ import tempfile
 from nodes import ENV, PORT, SKEIN, Client, Cluster, Refused, harness
 
 old, has_relay = sys.argv[1], "--relay" in sys.argv[2:]
+# It is so long that nodes send each other only its digest.
+LONG_SCRIPT = "return redis.call('GET', KEYS[1]) --" + "-" * 300
 
 
 def new_key(path):
@@ -50,6 +52,7 @@ def check(cluster, stage):
         for i in range(24):
             writer("SET", f"key:{i}", f"{stage} {n}")
             assert reader("GET", f"key:{i}") == f"{stage} {n}".encode(), f"{stage}, key:{i} is stale"
+            assert reader("EVAL", LONG_SCRIPT, 1, f"key:{i}") == f"{stage} {n}".encode(), f"{stage}, a script fails"
         return True
     for n in cluster.nodes:
         cluster.client(n)

@@ -199,7 +199,7 @@ look_at_replica(struct finding *finding, const struct replica *replica)
 static void
 look_at_shard(struct finding *finding, const struct partition_shard *shard)
 {
-    EXPECT_ZERO(shard->mesh.strangers.count);
+    EXPECT_ZERO(shard->mesh.conns.strangers.count);
     list_for_each (link, &shard->part_replicas) {
         const struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
         EXPECT_ZERO(part_replica->currency.barrier_count);

@@ -132,7 +132,7 @@ partition_timeouts(const struct partition_shard *shard)
 uint64_t
 partition_sent_bytes(const struct partition_shard *shard)
 {
-    return shard->mesh.sent_bytes;
+    return shard->mesh.conns.stats.sent_bytes;
 }
 
 static const struct replica_peer *

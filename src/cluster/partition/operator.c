@@ -130,11 +130,12 @@ partition_steer_leaders(struct partition_shard *shard, uint32_t node, bool leads
 bool
 partition_cannot_dial(struct partition_shard *shard, uint32_t node)
 {
-    const struct mesh_queue *queue = &mesh_peer(shard, node)->queues[0];
+    uint64_t failing_since_ns = mesh_peer(shard, node)->diallers[0].failing_since_ns;
     /* Wait longer than the failure detector does, so that a stopped node is reported as down and
      * never as undialable. */
-    if (!queue->has_failed || skein_now_ns() - queue->failing_since_ns <
-                                  detector_silent_ns(shard->host->options.root, node) + SECOND_NS)
+    if (failing_since_ns == 0 ||
+        skein_now_ns() - failing_since_ns <
+            detector_silent_ns(shard->host->options.root, node) + SECOND_NS)
         return false;
     /*
      * Report the node only if it is known to be up although dialling it fails. The call of
@@ -144,7 +145,7 @@ partition_cannot_dial(struct partition_shard *shard, uint32_t node)
     const struct replica *root = shard->host->options.root;
     bool is_heard = shard->map && partition_node_is_up(shard, node);
     is_heard |= root && detector_hears(root, node);
-    bool was_dialling = queue->running;
+    bool was_dialling = mesh_peer(shard, node)->diallers[0].is_running;
     return is_heard && !mesh_connected(shard, node) && was_dialling;
 }
 

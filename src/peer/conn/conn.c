@@ -27,6 +27,7 @@ peer_conn_close(struct peer_conn *conn)
     mem_free(conn->bulk);
     conn->stream = NULL;
     conn->bulk = NULL;
+    peer_queue_clear(&conn->queue);
 }
 
 /* Describes an error of link_frame_feed. */

@@ -89,6 +89,14 @@ connect_tcp(struct peer_conn *conn, struct peer_dial *dial,
     return 0;
 }
 
+const char *
+peer_dial_transport(const struct peer_dial *dial)
+{
+    if (!dial->is_keyed)
+        return "tcp";
+    return dial->is_quic ? "quic" : "tls";
+}
+
 int
 peer_conn_open(struct peer_conn *conn, struct peer_dial *dial)
 {

@@ -4,10 +4,17 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "peer/conn/previous.h"
+#include "peer/previous/interface/handshake.h"
+#include "peer/table/entry.h"
 #include "skein/error.h"
 #include "skein/stream.h"
 #include "skein/tls.h"
+
+struct peer_end
+peer_end_of(const struct peer_table *table, struct skein_tls *tls)
+{
+    return (struct peer_end){table->node, table->cluster_name, tls};
+}
 
 void
 peer_conn_note_key(struct peer_conn *conn)
@@ -63,7 +70,7 @@ send_hello(struct peer_conn *conn, const struct peer_dial *dial, bool with_prefa
 {
     struct link_hello hello = {.from = dial->end.node,
                                .to = dial->peer.node,
-                               .versions = dial->end.versions,
+                               .versions = LINK_VERSIONS,
                                .claim = dial->claim};
     struct wire_writer out = {0};
     snprintf(hello.name, sizeof hello.name, "%s", dial->end.cluster_name);
@@ -113,8 +120,7 @@ peer_conn_take_answer(struct peer_conn *conn, const struct peer_dial *dial)
     conn->node = dial->peer.node;
     conn->channel = dial->channel;
     conn->version = dial->answer.versions.max;
-    if (dial->is_keyed)
-        conn->key = dial->peer.key;
+    conn->key = dial->is_keyed ? dial->peer.key : (struct skein_public_key){{0}};
 }
 
 /* Returns whether @rc, the result of the first exchange, means that the acceptor has hung up. */
@@ -246,7 +252,7 @@ peer_conn_accept(struct peer_conn *conn, const struct peer_end *end, struct peer
         return rc;
     }
     const struct link_hello *hello = &greeting->hello;
-    uint16_t version = link_versions_choose(end->versions, hello->versions);
+    uint16_t version = link_versions_choose(LINK_VERSIONS, hello->versions);
     struct peer_answer answer = {.verdict = check_names(end, hello, version)};
     peer_conn_note_key(conn);
     conn->channel = greeting->channel;
@@ -257,7 +263,7 @@ peer_conn_accept(struct peer_conn *conn, const struct peer_end *end, struct peer
     if (answer.verdict == LINK_WELCOME)
         answer.versions = (struct link_versions){version, version};
     else if (hello->versions.max != 0)
-        answer.versions = end->versions;
+        answer.versions = LINK_VERSIONS;
     rc = greeting->is_previous ? previous_send_answer(conn, greeting, &answer, deadline_ns)
                                : send_answer(conn, &answer, deadline_ns);
     if (rc < 0)

@@ -31,9 +31,10 @@ struct skein_tls;
 struct peer_end {
     uint32_t node;
     const char *cluster_name;
-    struct link_versions versions;
     struct skein_tls *tls; /* this shard's; NULL without a key */
 };
+
+struct peer_end peer_end_of(const struct peer_table *table, struct skein_tls *tls);
 
 /* An answer to a hello. */
 struct peer_answer {
@@ -74,12 +75,15 @@ struct peer_dial {
     struct peer_answer answer; /* result */
 };
 
+/* peer_dial_transport - the name of @dial's transport, for the log. */
+const char *peer_dial_transport(const struct peer_dial *dial);
+
 /* peer_conn_open - open a stream for @dial, in the closed @conn.
  * **Returns** 0; `lookup_error`; -EHOSTUNREACH if the peer has no address; the error of the dial.
  */
 int peer_conn_open(struct peer_conn *conn, struct peer_dial *dial) SKEIN_MUST_CHECK;
 
-/* The acceptor has hung up on the preface, as the last release does (previous.h). */
+/* The acceptor has hung up on the preface, as the last release does (peer/previous). */
 #define PEER_UNANSWERED 1
 /*
  * peer_conn_greet - run the dialler's side on the open @conn, which the caller closes in any case.
@@ -102,7 +106,7 @@ struct peer_greeting {
     enum link_channel channel;
     unsigned shard;
     bool has_tls;     /* TLS follows, and then the hello */
-    bool is_previous; /* it is in the form of the last release (previous.h) */
+    bool is_previous; /* it is in the form of the last release (peer/previous) */
     struct link_hello hello;
     struct bytes credential; /* borrowed from the frame */
 };

@@ -47,9 +47,9 @@ member_with(const struct link_tcp *tcp, const struct skein_public_key *key)
     if (!tcp->handler || tcp->stopping)
         return 0;
     list_for_each (link, &tcp->outbounds) {
-        const struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (!out->gone && peer_table_has_key(tcp->peer_table, PEER_MEMBERS, out->node, key))
-            return out->node;
+        uint32_t node = LIST_ENTRY(link, struct link_tcp_outbound, link)->dialler.node;
+        if (peer_table_has_key(tcp->conns.table, PEER_MEMBERS, node, key))
+            return node;
     }
     return 0;
 }
@@ -215,7 +215,7 @@ judge(void *owner, const struct skein_public_key *key, struct bytes credential)
     struct link_tcp *tcp = owner;
     const struct link_relaying *relaying = &tcp->relaying;
     enum link_verdict verdict = LINK_NOT_YET;
-    if (peer_table_knows_key(tcp->peer_table, key) || (!tcp->handler && is_stored(relaying, key)))
+    if (peer_table_knows_key(tcp->conns.table, key) || (!tcp->handler && is_stored(relaying, key)))
         return (struct quic_relay_grant){NODE_BYTES_PER_SECOND};
     if (relaying->has_role && relaying->has_role(relaying->role_arg, key))
         return (struct quic_relay_grant){GUEST_BYTES_PER_SECOND, .is_guest = true};
@@ -337,7 +337,8 @@ link_relay_start(struct link_tcp *tcp, const struct skein_addr *local)
     skein_group_switch(own);
     link_addresses_restore(&tcp->relaying.addresses, quic);
     if (rc == 0)
-        rc = skein_spawn(&tcp->scope, "link-addresses", keep_addresses, tcp, SKEIN_STACK_SMALL);
+        rc = skein_spawn(&tcp->conns.fibers, "link-addresses", keep_addresses, tcp,
+                         SKEIN_STACK_SMALL);
     return rc;
 }
 
@@ -387,7 +388,7 @@ link_relay_dial(struct replica_link *link, const struct replica_peer *peer,
     struct skein_dns_addresses addresses;
     if (!link_relays(link) || !tcp->started)
         return -SKEIN_ENOTFOUND;
-    if (link_resolve(&tcp->dns, peer, &addresses, deadline_ns) < 0)
+    if (link_resolve(&tcp->conns.dns, peer, &addresses, deadline_ns) < 0)
         addresses.count = 0;
     return link_secure_dial(tcp->secure, &peer->key, addresses.list, addresses.count, out_stream,
                             deadline_ns);

@@ -31,42 +31,120 @@ link_tcp_find(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
     skein_assert(channel < LINK_MEMBER_END);
     list_for_each (link, &tcp->outbounds) {
         struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (out->node == node && out->channel == channel && !out->gone)
+        if (out->dialler.node == node && out->channel == channel)
             return out;
     }
     return NULL;
 }
 
-enum skein_stack_class
-link_tcp_stack(const struct link_tcp *tcp)
+/* ---- the two connections of a channel ---- */
+
+/* Returns the connection that carries the messages of @out, or NULL. Both sides prefer the
+ * connection that the lower-numbered node dialled, so that TCP's acknowledgements are piggybacked
+ * on answers. */
+static struct peer_conn *
+carrier_of(const struct link_tcp_outbound *out)
 {
-    return tcp->secure ? SKEIN_STACK_LARGE : SKEIN_STACK_SMALL;
+    if (!out->dialled || !out->accepted)
+        return out->dialled ? out->dialled : out->accepted;
+    return link_tcp_of_conn(out->dialled)->node < out->dialler.node ? out->dialled : out->accepted;
+}
+
+/* Returns the other connection, or NULL. */
+static struct peer_conn *
+standby_of(const struct link_tcp_outbound *out)
+{
+    return carrier_of(out) == out->dialled ? out->accepted : out->dialled;
+}
+
+bool
+link_tcp_is_in_use(const struct link_tcp_outbound *out, const struct peer_conn *conn)
+{
+    return conn == carrier_of(out) ||
+           (conn == standby_of(out) && conn->queue.waiting.bytes + conn->queue.writing.bytes > 0);
+}
+
+void
+link_tcp_on_hang_up(struct link_tcp *tcp, uint32_t node)
+{
+    for (enum link_channel channel = LINK_PLAIN; channel < LINK_MEMBER_END; channel++) {
+        const struct link_tcp_outbound *out = link_tcp_find(tcp, node, channel);
+        if (out && carrier_of(out))
+            return;
+    }
+    if (!tcp->stopping && tcp->handler->on_down)
+        tcp->handler->on_down(tcp->handler->owner, node);
+}
+
+static void
+on_end(struct peer_conn *conn)
+{
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
+    const struct replica_link_handler *handler = tcp->handler;
+    struct link_tcp_outbound *out = link_tcp_find(tcp, conn->node, conn->channel);
+    if (conn->fault)
+        link_tcp_refuse(conn, conn->fault);
+    if (!out)
+        return;
+    bool was_in_use = link_tcp_is_in_use(out, conn);
+    if (out->dialled == conn)
+        out->dialled = NULL;
+    if (out->accepted == conn)
+        out->accepted = NULL;
+    if (!was_in_use || tcp->stopping)
+        return;
+    bool is_in_doubt = conn->hung_up && conn->channel == LINK_PLAIN && out->dialled;
+    if (conn->hung_up)
+        link_tcp_on_hang_up(tcp, conn->node);
+    if (is_in_doubt && handler->on_doubt)
+        handler->on_doubt(handler->owner, conn->node);
+    handler->on_lost(handler->owner, conn->node);
 }
 
 static int
-start_dialler(struct link_tcp_outbound *out)
+deliver(struct peer_conn *conn, struct bytes message)
 {
-    int rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &out->scope, "link-dial", link_tcp_dial, out,
-                            link_tcp_stack(out->tcp));
-    if (rc < 0)
-        return rc;
-    out->live_count++;
-    struct link_tcp_lane *lanes[] = {&out->main, &out->ahead};
-    size_t lane_count = out->channel <= LINK_CONTROL ? 2 : 1;
-    for (size_t i = 0; i < lane_count && rc == 0; i++) {
-        rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &out->scope, "link-write", link_tcp_write,
-                            lanes[i], link_tcp_stack(out->tcp));
-        out->live_count += rc == 0;
-    }
-    if (rc < 0)
-        skein_scope_cancel(&out->scope);
-    return rc;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
+    /* Check for a revoked key here, because buffered data is read without suspending. */
+    if (conn->channel != LINK_PLAIN && skein_cancelled())
+        return -SKEIN_EEOF;
+    tcp->conns.stats.received++;
+    tcp->conns.stats.received_bytes += message.count + LINK_FRAME_HEADER_BYTES;
+    tcp->handler->on_message(tcp->handler->owner, conn->node, message);
+    return 0;
+}
+
+static uint64_t
+write_timeout_ns(const struct peer_conn_set *set)
+{
+    return PEER_DEAD_NS;
+}
+
+static const struct peer_conn_ops conn_ops = {.log_name = "link",
+                                              .scope = PEER_MEMBERS,
+                                              .message_bytes_max = REPLICA_MESSAGE_BYTES_MAX,
+                                              .connect = link_tcp_connect,
+                                              .accept = link_tcp_accept,
+                                              .deliver = deliver,
+                                              .on_end = on_end,
+                                              .logs_failures = link_tcp_logs_failures,
+                                              .write_timeout_ns = write_timeout_ns};
+
+/* ---- starting ---- */
+
+static void
+dial_main(void *arg)
+{
+    struct link_tcp_outbound *out = arg;
+    peer_dialler_run(&out->dialler, net_redial_of(PEER_BACKOFF_NS_MIN, PEER_BACKOFF_NS_MAX));
+    if (out->dialler.is_stopped)
+        mem_free(out);
 }
 
 static bool
 knows_key(void *owner, const struct skein_public_key *key)
 {
-    return peer_table_knows_key(((struct link_tcp *)owner)->peer_table, key);
+    return peer_table_knows_key(((struct link_tcp *)owner)->conns.table, key);
 }
 
 static int
@@ -75,7 +153,7 @@ listen_once(struct link_tcp *tcp)
     struct skein_dns_addresses own;
     if (tcp->listens)
         return tcp->listen_failure;
-    int rc = link_resolve(&tcp->dns, &tcp->self, &own, skein_deadline_in(PEER_HANDSHAKE_NS));
+    int rc = link_resolve(&tcp->conns.dns, &tcp->self, &own, skein_deadline_in(PEER_HANDSHAKE_NS));
     if (rc == 0 && !tcp->lacks_tcp_port)
         rc = net_listen(&own.list[0], 64);
     if (rc < 0)
@@ -89,8 +167,8 @@ listen_once(struct link_tcp *tcp)
     if (rc == 0)
         rc = link_relay_start(tcp, &own.list[0]);
     if (rc == 0 && !tcp->lacks_tcp_port)
-        rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->scope, "link-accept", link_tcp_accept,
-                            tcp, SKEIN_STACK_SMALL);
+        rc = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &tcp->conns.fibers, "link-accept",
+                            link_tcp_listen, tcp, SKEIN_STACK_SMALL);
     tcp->listen_failure = rc;
     return rc;
 }
@@ -112,28 +190,31 @@ tcp_start(struct replica_link *link, const struct replica_link_handler *handler)
     tcp->handler = handler;
     int rc = listen_once(tcp);
     tcp->started = rc == 0;
-    list_for_each (at, &tcp->outbounds)
+    list_for_each (at, &tcp->outbounds) {
+        struct link_tcp_outbound *out = LIST_ENTRY(at, struct link_tcp_outbound, link);
         if (rc == 0)
-            rc = start_dialler(LIST_ENTRY(at, struct link_tcp_outbound, link));
+            rc = peer_dialler_start(&out->dialler, dial_main, out);
+    }
     return rc;
 }
 
+/* ---- sending ---- */
+
+/* Queues @message for @conn, which is NULL if the peer is not connected. */
 static int
-put(struct link_tcp_lane *lane, struct bytes message, bool is_bulk)
+put(struct link_tcp *tcp, struct peer_conn *conn, struct bytes message, bool is_bulk)
 {
-    struct link_tcp_outbound *out = lane->out;
-    struct link_tcp *tcp = out->tcp;
     skein_assert(message.count >= 1 && message.count <= REPLICA_MESSAGE_BYTES_MAX);
-    if (!link_tcp_carrier(out)) {
-        tcp->stats.dropped_unconnected++;
+    if (!conn) {
+        tcp->conns.stats.dropped_unconnected++;
         return -SKEIN_EAGAIN;
     }
-    struct peer_queue *queue = &lane->messages;
+    struct peer_queue *queue = &conn->queue;
     bool is_full =
         queue->waiting.bytes > 0 &&
         queue->waiting.bytes + queue->writing.bytes + message.count > tcp->queue_bytes_max;
     if (is_full || !peer_queue_put(queue, &(struct peer_parts){.rest = message}, is_bulk)) {
-        tcp->stats.dropped_queue_full++;
+        tcp->conns.stats.dropped_queue_full++;
         return -SKEIN_EAGAIN;
     }
     return 0;
@@ -167,7 +248,7 @@ choose(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
         return link_tcp_find(tcp, node, LINK_PLAIN);
     for (size_t i = 0; i < BASE_COUNT_OF(order); i++) {
         struct link_tcp_outbound *out = link_tcp_find(tcp, node, order[i]);
-        if (out && link_tcp_carrier(out))
+        if (out && carrier_of(out))
             return out;
         down = out ? out : down;
     }
@@ -175,20 +256,29 @@ choose(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
 }
 
 static int
+send_in_turn(struct link_tcp *tcp, uint32_t node, struct bytes message, bool is_bulk)
+{
+    const struct link_tcp_outbound *out = choose(tcp, node, channel_of(message));
+    if (!out)
+        return -SKEIN_ENOTFOUND;
+    /* If the carrier has changed during a transfer, that goes on where it began. Otherwise both
+     * connections would be busy, and a heartbeat could take neither. */
+    struct peer_conn *standby = standby_of(out);
+    bool stays = standby && peer_queue_is_busy(&standby->queue);
+    return put(tcp, stays ? standby : carrier_of(out), message, is_bulk);
+}
+
+static int
 tcp_send(struct replica_link *link, uint32_t node, struct bytes message)
 {
-    struct link_tcp_outbound *out = choose(of_link(link), node, channel_of(message));
-    return out ? put(&out->main, message, false) : -SKEIN_ENOTFOUND;
+    return send_in_turn(of_link(link), node, message, false);
 }
 
 int
 link_send_bulk(struct replica_link *link, uint32_t node, struct bytes message)
 {
     struct link_tcp *tcp = link_tcp_of(link);
-    struct link_tcp_outbound *out = tcp ? choose(tcp, node, channel_of(message)) : NULL;
-    if (!out)
-        return link->ops->send(link, node, message);
-    return put(&out->main, message, true);
+    return tcp ? send_in_turn(tcp, node, message, true) : link->ops->send(link, node, message);
 }
 
 /*
@@ -201,9 +291,8 @@ choose_ahead(struct link_tcp *tcp, uint32_t node, struct bytes message)
 {
     if (tcp->secure && message.data[0] == LINK_KIND_RAFT) {
         struct link_tcp_outbound *appends = link_tcp_find(tcp, node, LINK_APPENDS);
-        const struct peer_conn *conn = appends ? link_tcp_carrier(appends) : NULL;
-        if (conn &&
-            appends->main.messages.waiting.bytes + appends->main.messages.writing.bytes == 0 &&
+        const struct peer_conn *conn = appends ? carrier_of(appends) : NULL;
+        if (conn && conn->queue.waiting.bytes + conn->queue.writing.bytes == 0 &&
             skein_stream_socket(conn->stream) >= 0)
             return appends;
     }
@@ -218,23 +307,27 @@ tcp_send_ahead(struct replica_link *link, uint32_t node, struct bytes message)
     struct link_tcp_outbound *out = choose_ahead(of_link(link), node, message);
     if (!out)
         return -SKEIN_ENOTFOUND;
-    bool busy = out->channel == LINK_PLAIN && peer_queue_is_busy(&out->main.messages) &&
-                link_tcp_standby(out);
-    return put(busy ? &out->ahead : &out->main, message, false);
+    struct peer_conn *conn = carrier_of(out);
+    if (out->channel == LINK_PLAIN && standby_of(out) && peer_queue_is_busy(&conn->queue))
+        conn = standby_of(out);
+    return put(of_link(link), conn, message, false);
 }
 
 static int
 tcp_send_aside(struct replica_link *link, uint32_t node, struct bytes message)
 {
     struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
-    return out && link_tcp_standby(out) ? put(&out->ahead, message, false) : -SKEIN_ENOTFOUND;
+    struct peer_conn *conn = out ? standby_of(out) : NULL;
+    return conn ? put(of_link(link), conn, message, false) : -SKEIN_ENOTFOUND;
 }
+
+/* ---- questions ---- */
 
 static bool
 tcp_connected(struct replica_link *link, uint32_t node)
 {
     struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
-    return out && link_tcp_carrier(out);
+    return out && carrier_of(out);
 }
 
 static bool
@@ -242,7 +335,7 @@ tcp_peer_key(struct replica_link *link, uint32_t node, struct skein_public_key *
 {
     for (enum link_channel channel = LINK_CONTROL; channel < LINK_MEMBER_END; channel++) {
         const struct link_tcp_outbound *out = link_tcp_find(of_link(link), node, channel);
-        const struct peer_conn *conn = out ? link_tcp_carrier(out) : NULL;
+        const struct peer_conn *conn = out ? carrier_of(out) : NULL;
         if (!conn)
             return false;
         *out_key = conn->key;
@@ -256,11 +349,9 @@ tcp_is_dialled(struct replica_link *link, uint32_t node)
     struct link_tcp *tcp = of_link(link);
     list_for_each (at, &tcp->outbounds) {
         const struct link_tcp_outbound *out = LIST_ENTRY(at, struct link_tcp_outbound, link);
-        if (out->gone)
-            continue;
         if (node == tcp->node && out->accepted)
             return true;
-        if (node == out->node && out->dialled && !out->dials_given)
+        if (node == out->dialler.node && out->dialled && !out->dials_given)
             return true;
     }
     return false;
@@ -270,74 +361,42 @@ static bool
 tcp_is_previous(struct replica_link *link, uint32_t node)
 {
     const struct link_tcp_outbound *out = choose(of_link(link), node, LINK_CONTROL);
-    const struct peer_conn *conn = out ? link_tcp_carrier(out) : NULL;
+    const struct peer_conn *conn = out ? carrier_of(out) : NULL;
     return conn && conn->version < LINK_VERSION_MAX;
 }
 
 static void
 tcp_stats(struct replica_link *link, struct replica_link_stats *out_stats)
 {
-    *out_stats = of_link(link)->stats;
+    *out_stats = of_link(link)->conns.stats;
 }
 
-static void
-free_lane(struct link_tcp_lane *lane)
-{
-    skein_assert(!lane->writing);
-    lane->out->tcp->stats.dropped_unconnected += lane->messages.waiting.message_count;
-    peer_queue_clear(&lane->messages);
-}
-
-static void
-free_outbound(struct link_tcp_outbound *out)
-{
-    skein_scope_join(&out->scope);
-    skein_assert(out->live_count == 0);
-    free_lane(&out->main);
-    free_lane(&out->ahead);
-    list_remove(&out->link);
-    mem_free(out);
-}
-
-void
-link_tcp_reap_outbounds(struct link_tcp *tcp)
-{
-    list_for_each_safe (link, &tcp->outbounds) {
-        struct link_tcp_outbound *out = LIST_ENTRY(link, struct link_tcp_outbound, link);
-        if (out->gone && out->live_count == 0)
-            free_outbound(out);
-    }
-}
-
-static struct link_tcp_outbound *
-add_outbound(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
-{
-    struct link_tcp_outbound *out = mem_zalloc(sizeof *out);
-    out->tcp = tcp;
-    out->node = node;
-    out->channel = channel;
-    skein_waitq_init(&out->control_up);
-    skein_scope_init(&out->scope);
-    out->main.out = out->ahead.out = out;
-    peer_queue_init(&out->main.messages);
-    peer_queue_init(&out->ahead.messages);
-    skein_waitq_init(&out->idle);
-    list_push_back(&tcp->outbounds, &out->link);
-    return out;
-}
+/* ---- peers ---- */
 
 static void
 drop_outbound(struct link_tcp_outbound *out)
 {
-    out->gone = true;
-    out->accepted = NULL;
-    skein_scope_cancel(&out->scope);
-    /* Cancel the reader directly. It could otherwise deliver more messages before the dialler
-     * passes the cancellation on. */
-    if (out->dialled)
-        skein_scope_cancel(out->dialled->scope);
-    link_tcp_cancel_inbound(out, NULL);
-    link_tcp_reap_outbounds(out->tcp);
+    list_remove(&out->link);
+    if (out->accepted)
+        peer_conn_end(out->accepted);
+    peer_dialler_stop(&out->dialler);
+    if (!out->dialler.is_running)
+        mem_free(out);
+}
+
+static int
+add_outbound(struct link_tcp *tcp, uint32_t node, enum link_channel channel)
+{
+    struct link_tcp_outbound *out = mem_zalloc(sizeof *out);
+    out->channel = channel;
+    peer_dialler_init(&out->dialler, &tcp->conns, node);
+    out->dialler.is_eager = tcp->base.founding_wait_ns == PEER_REDIAL_LOOPBACK_NS;
+    skein_waitq_init(&out->control_up);
+    list_push_back(&tcp->outbounds, &out->link);
+    int rc = tcp->started ? peer_dialler_start(&out->dialler, dial_main, out) : 0;
+    if (rc < 0)
+        drop_outbound(out);
+    return rc;
 }
 
 static void
@@ -348,7 +407,7 @@ tcp_drop_peer(struct replica_link *link, uint32_t node)
         if (out)
             drop_outbound(out);
     }
-    peer_table_drop_member(of_link(link)->peer_table, node);
+    peer_table_drop_member(of_link(link)->conns.table, node);
 }
 
 static bool
@@ -374,7 +433,7 @@ change_key(struct link_tcp_outbound *out, const struct skein_public_key *key)
     struct peer_conn *conns[] = {out->dialled, out->accepted};
     for (size_t i = 0; i < BASE_COUNT_OF(conns); i++)
         if (conns[i] && !skein_public_key_equal(&conns[i]->key, key))
-            skein_scope_cancel(conns[i]->scope);
+            peer_conn_end(conns[i]);
 }
 
 /* Makes one channel follow a change of its peer, which was listed as @before. */
@@ -391,12 +450,7 @@ set_channel(struct link_tcp *tcp, const struct replica_peer *before,
     }
     if (out)
         drop_outbound(out);
-    if (!allowed)
-        return 0;
-    out = add_outbound(tcp, peer->node, channel);
-    int rc = tcp->started ? start_dialler(out) : 0;
-    out->gone = rc < 0;
-    return rc;
+    return allowed ? add_outbound(tcp, peer->node, channel) : 0;
 }
 
 static int
@@ -407,12 +461,14 @@ tcp_set_peer(struct replica_link *link, const struct replica_peer *peer)
     int rc = 0;
     if (peer->node == tcp->node)
         return 0;
-    (void)peer_table_listing(tcp->peer_table, PEER_MEMBERS, peer->node, &before);
-    peer_table_set_member(tcp->peer_table, peer);
+    (void)peer_table_listing(tcp->conns.table, PEER_MEMBERS, peer->node, &before);
+    peer_table_set_member(tcp->conns.table, peer);
     for (enum link_channel channel = LINK_PLAIN; channel < LINK_MEMBER_END && rc == 0; channel++)
         rc = set_channel(tcp, &before, peer, channel);
     return rc == 0 && !choose(tcp, peer->node, LINK_CONTROL) ? -SKEIN_EIDENTITY : rc;
 }
+
+/* ---- opening and closing ---- */
 
 static void
 tcp_stop(struct replica_link *link)
@@ -420,24 +476,20 @@ tcp_stop(struct replica_link *link)
     struct link_tcp *tcp = of_link(link);
     tcp->stopping = true;
     skein_shield(true);
-    peer_node_stop(link->node);
-    skein_scope_cancel(&tcp->scope);
+    skein_scope_cancel(&tcp->conns.fibers);
     link_secure_stop_accepting(tcp->secure);
-    list_for_each (out, &tcp->outbounds)
-        skein_scope_cancel(&LIST_ENTRY(out, struct link_tcp_outbound, link)->scope);
-    skein_scope_join(&tcp->scope);
-    link_tcp_end_inbounds(tcp);
-    skein_assert(tcp->inbound_count == 0 && tcp->acceptor.live_count == 0);
+    skein_scope_join(&tcp->conns.fibers);
+    skein_assert(tcp->acceptor.live_count == 0);
     while (!list_is_empty(&tcp->outbounds))
-        free_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
+        drop_outbound(LIST_ENTRY(tcp->outbounds.next, struct link_tcp_outbound, link));
     if (tcp->listens && !tcp->lacks_tcp_port)
         skein_close(tcp->acceptor.listener);
     peer_node_close(link->node);
     skein_quic_relay_close(tcp->relaying.server);
     link_secure_close(tcp->secure);
-    peer_table_unref(tcp->peer_table);
+    peer_table_unref(tcp->conns.table);
     link_addresses_deinit(&tcp->relaying.addresses);
-    skein_dns_close(tcp->dns);
+    peer_conn_set_deinit(&tcp->conns);
     skein_shield(false);
     mem_free(tcp->cluster_name);
     mem_free(tcp);
@@ -485,19 +537,20 @@ take_relays(struct link_tcp *tcp, const struct link_tcp_options *options)
         tcp->self = (struct replica_peer){.addr.port = own ? own->addr.port : 0};
 }
 
-static void
+static struct peer_table *
 open_peer_table(struct link_tcp *tcp, const struct link_tcp_options *options)
 {
     /* Disable pings with relays, because relayed traffic can take a different path than pings
      * would. */
     bool has_pings = tcp->relaying.relays.count == 0;
-    tcp->peer_table =
+    struct peer_table *table =
         peer_table_open(tcp->node, tcp->cluster_name, options->election_ns, tcp->secure, has_pings);
-    tcp->peer_table->locate = options->locate;
-    tcp->peer_table->locate_arg = options->locate_arg;
-    tcp->base.node->table = tcp->peer_table;
+    table->locate = options->locate;
+    table->locate_arg = options->locate_arg;
+    tcp->base.node->table = table;
     /* The QUIC endpoint and the relay look keys up until they are closed, after the node. */
-    atomic_fetch_add(&tcp->peer_table->reference_count, 1);
+    atomic_fetch_add(&table->reference_count, 1);
+    return table;
 }
 
 /*
@@ -523,14 +576,7 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     size_t name_bytes = strlen(options->cluster_name);
     if (!self || options->peer_count > REPLICA_NODES_MAX || name_bytes == 0 || name_bytes > 64)
         return -SKEIN_EINVALID;
-    struct link_versions versions = options->versions;
-    if (versions.max == 0)
-        versions = (struct link_versions){LINK_VERSION_MIN, LINK_VERSION_MAX};
-    if (versions.min < LINK_VERSION_MIN || versions.min > versions.max ||
-        versions.max > LINK_VERSION_MAX)
-        return -SKEIN_EINVALID;
     struct link_tcp *tcp = mem_zalloc(sizeof *tcp);
-    tcp->versions = versions;
     tcp->base.ops = &tcp_ops;
     tcp->cluster_name = mem_strdup(options->cluster_name);
     tcp->node = options->node;
@@ -553,15 +599,16 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
     if (options->awaits_members)
         tcp->base.founding_wait_ns =
             net_addr_is_loopback(&tcp->self.addr) ? PEER_REDIAL_LOOPBACK_NS : PEER_REDIAL_NS;
-    skein_scope_init(&tcp->scope);
-    link_tcp_init_inbounds(tcp);
     list_init(&tcp->outbounds);
     peer_node_open(&tcp->base, tcp->node);
-    open_peer_table(tcp, options);
+    peer_conn_set_init(&tcp->conns, &conn_ops, open_peer_table(tcp, options), LINK_TCP_INBOUND_MAX,
+                       PEER_HANDSHAKE_NS);
+    if (!tcp->secure)
+        tcp->conns.stack = SKEIN_STACK_SMALL;
     for (uint32_t i = 0; i < options->peer_count; i++) {
         struct replica_peer peer = options->peers[i];
         if (peer.node != tcp->node)
-            peer_table_give(tcp->peer_table, &peer);
+            peer_table_give(tcp->conns.table, &peer);
         peer.key_unrecorded = true;
         /* An error is reported later, when the replica sets the peer again. */
         (void)tcp_set_peer(&tcp->base, &peer);

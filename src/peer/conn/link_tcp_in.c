@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The receiving half: accepted connections, their hello, and the frames that follow. */
+/* The peer port: it admits members to the link, and passes other connections to the mesh, the
+ * pings or the relay. */
 #include "peer/conn/link_tcp_internal.h"
 
 #include <string.h>
@@ -17,21 +18,27 @@
 #include "peer/table/entry.h"
 #include "skein/error.h"
 
+struct inbound {
+    struct peer_inbound base;
+    bool is_socket;                 /* it came from the TCP port, and is not a QUIC stream */
+    struct skein_stream *innermost; /* the original stream, which the connection's may wrap */
+    struct skein_public_key listed; /* the listed key of its node when it was judged */
+};
+
 void
-link_tcp_cancel_inbound(const struct link_tcp_outbound *out, const struct peer_conn *except)
+link_tcp_refuse(struct peer_conn *conn, const char *why)
 {
-    list_for_each (link, &out->tcp->inbounds) {
-        struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (&in->conn != except && in->conn.node == out->node && in->conn.channel == out->channel)
-            skein_scope_cancel(&in->scope);
-    }
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
+    tcp->conns.stats.refused++;
+    obs_log(OBS_WARN, "link", "connection refused", "node=%u from=%u why=\"%s\"", tcp->node,
+            conn->node, why);
 }
 
 /* Whether the other end of @conn may speak as @node. */
 static enum link_verdict
 authorize(const struct peer_conn *conn, uint32_t node, struct bytes credential)
 {
-    struct link_tcp *tcp = conn->owner;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     const struct replica_link_handler *handler = tcp->handler;
     const struct link_tcp_outbound *out = link_tcp_find(tcp, node, conn->channel);
     /* Answer "not yet" while the members are unknown, because a refusal would wrongly tell a member
@@ -42,7 +49,7 @@ authorize(const struct peer_conn *conn, uint32_t node, struct bytes credential)
         return LINK_WELCOME;
     if (conn->channel == LINK_PLAIN)
         return link_tcp_find(tcp, node, LINK_CONTROL) ? LINK_NEEDS_KEY : LINK_WRONG_NODE;
-    if (out && peer_table_admits(tcp->peer_table, PEER_MEMBERS, node, &conn->key, credential))
+    if (out && peer_table_admits(tcp->conns.table, PEER_MEMBERS, node, &conn->key, credential))
         return LINK_WELCOME;
     if (node == LINK_RELAY_APPLICANT)
         return LINK_WRONG_NODE;
@@ -69,11 +76,11 @@ refine_refusal(const struct link_tcp *tcp, enum link_verdict verdict,
 static void
 deny(struct peer_conn *conn, uint32_t node, enum link_verdict verdict)
 {
-    struct link_tcp *tcp = conn->owner;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     char key[SKEIN_PUBLIC_KEY_TEXT_BYTES] = "none";
     if (replica_key_is_set(&conn->key))
         skein_public_key_format(&conn->key, key);
-    tcp->stats.refused++;
+    tcp->conns.stats.refused++;
     obs_log(OBS_WARN, "link", "connection refused", "node=%u from=%u key=%s why=\"%s\"", tcp->node,
             node, key, link_verdict_text(verdict));
 }
@@ -82,16 +89,16 @@ deny(struct peer_conn *conn, uint32_t node, enum link_verdict verdict)
 static struct skein_public_key
 listed_key(const struct peer_conn *conn, uint32_t node)
 {
-    struct link_tcp *tcp = conn->owner;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     struct replica_peer peer = {.key = conn->key};
-    (void)peer_table_listing(tcp->peer_table, PEER_MEMBERS, node, &peer);
+    (void)peer_table_listing(tcp->conns.table, PEER_MEMBERS, node, &peer);
     return peer.key;
 }
 
-static struct link_tcp_inbound *
+static struct inbound *
 inbound_of(struct peer_conn *conn)
 {
-    return BASE_CONTAINER_OF(conn, struct link_tcp_inbound, conn);
+    return BASE_CONTAINER_OF(conn, struct inbound, base.conn);
 }
 
 /* Says why @node must wait. A reason is padded with zeros, so that its length distinguishes it from
@@ -116,12 +123,12 @@ explain_wait(const struct link_tcp *tcp, uint32_t node, struct peer_answer *answ
 static void
 judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_answer *answer)
 {
-    struct link_tcp *tcp = conn->owner;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     uint32_t node = greeting->hello.from;
     if (answer->verdict == LINK_WELCOME)
         answer->verdict = authorize(conn, node, greeting->credential);
     answer->verdict = refine_refusal(tcp, answer->verdict, &greeting->hello, greeting->credential);
-    tcp->stats.verdicts[answer->verdict]++;
+    tcp->conns.stats.verdicts[answer->verdict]++;
     inbound_of(conn)->listed = listed_key(conn, node);
     if (answer->verdict == LINK_NOT_YET)
         explain_wait(tcp, node, answer);
@@ -133,7 +140,7 @@ judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_
 static int
 attach(struct peer_conn *conn)
 {
-    struct link_tcp *tcp = conn->owner;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     uint32_t node = conn->node;
     /* Look the peer up again. It may have been dropped, or its key replaced, while the write was
      * suspended. */
@@ -147,14 +154,15 @@ attach(struct peer_conn *conn)
      * dialler may also have restarted after a power loss, in which case no connection breaks until
      * something is sent.
      */
-    if (out->accepted && link_tcp_carrier(out) == out->accepted)
+    bool is_lost = out->accepted && link_tcp_is_in_use(out, out->accepted);
+    if (out->accepted)
+        peer_conn_end(out->accepted);
+    out->accepted = conn;
+    if (is_lost)
         tcp->handler->on_lost(tcp->handler->owner, node);
-    link_tcp_cancel_inbound(out, conn);
-    net_guard_leave(&inbound_of(conn)->stranger);
-    link_tcp_conn_up(conn, out, false);
     if (conn->channel > LINK_CONTROL)
         return 0;
-    tcp->stats.welcomed_older += conn->version < tcp->versions.max;
+    tcp->conns.stats.welcomed_older += conn->version < LINK_VERSION_MAX;
     obs_log(OBS_INFO, "link", "peer connected", "node=%u from=%u version=%u encrypted=%d",
             tcp->node, node, conn->version, conn->channel != LINK_PLAIN);
     return 0;
@@ -163,10 +171,10 @@ attach(struct peer_conn *conn)
 /* On the TCP port of a node with a key, the first bytes distinguish TLS, plaintext and the clients
  * of its relay. */
 static int
-authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
+authenticate(struct inbound *in, uint64_t deadline_ns)
 {
-    struct peer_conn *conn = &in->conn;
-    struct link_tcp *tcp = conn->owner;
+    struct peer_conn *conn = &in->base.conn;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     if (!tcp->secure)
         return 0;
     int rc = in->is_socket ? link_secure_accept(tcp->secure, &conn->stream, deadline_ns) : 0;
@@ -187,12 +195,13 @@ authenticate(struct link_tcp_inbound *in, uint64_t deadline_ns)
     return 0;
 }
 
-/* Gives a connection that has begun with a preface, in @frame, to the pings or to the mesh. */
+/* Gives a connection that has begun with a preface to the pings or to the mesh. */
 static void
-hand_over(struct link_tcp_inbound *in, enum link_channel channel, struct bytes frame)
+hand_over(struct inbound *in)
 {
-    struct peer_conn *conn = &in->conn;
-    struct link_tcp *tcp = conn->owner;
+    enum link_channel channel = in->base.greeting.channel;
+    struct peer_conn *conn = &in->base.conn;
+    struct link_tcp *tcp = link_tcp_of_conn(conn);
     const struct peer_node *node = tcp->base.node;
     /* A socket cannot move once it runs TLS, and only relays make a shard use QUIC. */
     bool may_move = in->is_socket ? !replica_key_is_set(&conn->key)
@@ -200,177 +209,103 @@ hand_over(struct link_tcp_inbound *in, enum link_channel channel, struct bytes f
     if (!may_move) {
         link_tcp_refuse(conn, "the peer's first message is not a handshake");
     } else if (channel == LINK_PINGS) {
-        ping_accept(tcp->peer_table, socket_stream_take(in->innermost), frame);
+        ping_accept(&in->base, in->innermost);
     } else if (!node->accepts_shards) {
         /* Do not warn, because the port opens before the mesh starts and closes after it stops. */
-        tcp->stats.refused++;
+        tcp->conns.stats.refused++;
     } else if (in->is_socket) {
-        mesh_take(node->shards[0]->mesh, socket_stream_take(in->innermost), NULL, frame);
+        mesh_take(node->shards[0]->mesh, socket_stream_take(in->innermost), NULL, in->base.frame);
     } else {
-        mesh_take(node->shards[0]->mesh, -1, conn->stream, frame);
+        mesh_take(node->shards[0]->mesh, -1, conn->stream, in->base.frame);
         conn->stream = NULL;
     }
 }
 
 /* **Returns** 0 if the connection now belongs to a member, or an error. */
 static int
-shake_hands(struct link_tcp_inbound *in, uint64_t deadline_ns)
+shake_hands(struct inbound *in, uint64_t deadline_ns)
 {
-    struct peer_conn *conn = &in->conn;
-    struct peer_greeting greeting;
-    struct bytes frame;
+    struct peer_conn *conn = &in->base.conn;
+    struct peer_greeting *greeting = &in->base.greeting;
     bool is_keyed = replica_key_is_set(&conn->key);
-    int rc = peer_conn_read_frame(
-        conn, is_keyed ? LINK_KEYED_HELLO_BYTES_MAX : LINK_HELLO_BYTES_MAX, &frame, deadline_ns);
+    uint32_t limit_bytes = is_keyed ? LINK_KEYED_HELLO_BYTES_MAX : LINK_HELLO_BYTES_MAX;
+    int rc = peer_conn_read_frame(conn, limit_bytes, &in->base.frame, deadline_ns);
     if (conn->fault)
         link_tcp_refuse(conn, conn->fault);
     else if (rc == -SKEIN_ETIMEDOUT)
         link_tcp_refuse(conn, "the peer did not send its handshake in time");
     if (rc < 0)
         return rc;
-    const struct peer_end end = link_tcp_end(conn->owner);
-    rc = peer_greeting_decode(frame, is_keyed, &greeting);
+    rc = peer_greeting_decode(in->base.frame, is_keyed, greeting);
     if (rc < 0) {
         link_tcp_refuse(conn, "the peer's first message is not a handshake");
-    } else if (greeting.channel >= LINK_MEMBER_END) {
-        hand_over(in, greeting.channel, frame);
-        rc = -SKEIN_ECLOSED;
-    } else {
-        rc = peer_conn_accept(conn, &end, &greeting, judge, skein_deadline_in(PEER_HANDSHAKE_NS));
+        return rc;
     }
-    bytes_unref(&frame);
+    if (greeting->channel >= LINK_MEMBER_END) {
+        hand_over(in);
+        return -SKEIN_ECLOSED;
+    }
+    rc = peer_inbound_accept(&in->base, NULL, judge, skein_deadline_in(PEER_HANDSHAKE_NS));
     return rc < 0 ? rc : attach(conn);
 }
 
-static void
-read_inbound(void *arg)
+void
+link_tcp_accept(struct peer_inbound *inbound)
 {
-    struct link_tcp_inbound *in = arg;
-    struct peer_conn *conn = &in->conn;
-    struct link_tcp *tcp = conn->owner;
+    struct inbound *in = inbound_of(&inbound->conn);
     uint64_t deadline_ns = skein_deadline_in(PEER_HANDSHAKE_NS);
     if (authenticate(in, deadline_ns) == 0 && shake_hands(in, deadline_ns) == 0)
-        (void)link_tcp_receive(conn);
-    link_tcp_conn_close(conn);
+        peer_inbound_serve(inbound);
     if (in->is_socket)
-        skein_acceptor_release(&tcp->acceptor);
-    net_guard_leave(&in->stranger);
-    in->done = true;
+        skein_acceptor_release(&link_tcp_of_conn(&inbound->conn)->acceptor);
 }
 
-static void
-free_inbound(struct link_tcp *tcp, struct link_tcp_inbound *in)
+/* Returns whether a connection from @host may be accepted, if need be in a stranger's place. */
+static bool
+make_room(struct link_tcp *tcp, uint64_t host)
 {
-    list_remove(&in->link); /* unlink first, because the join suspends and other fibers accept */
-    net_guard_leave(&in->stranger);
-    skein_scope_join(&in->scope);
-    tcp->inbound_count--;
-    mem_free(in);
-}
-
-static void
-reap(struct link_tcp *tcp)
-{
-    list_for_each_safe (link, &tcp->inbounds) {
-        struct link_tcp_inbound *in = LIST_ENTRY(link, struct link_tcp_inbound, link);
-        if (in->done) /* its fiber has returned, so this does not suspend */
-            free_inbound(tcp, in);
+    struct peer_conn_set *conns = &tcp->conns;
+    uint32_t count_max = LINK_TCP_INBOUND_MAX + (tcp->secure ? LINK_TCP_INBOUND_KEYED : 0);
+    while (!skein_cancelled() && conns->inbound_count >= count_max) {
+        struct net_guard_entry *evicted = net_guard_evict(&conns->strangers, host);
+        if (!evicted)
+            return false;
+        link_tcp_refuse(&BASE_CONTAINER_OF(evicted, struct peer_inbound, stranger)->conn,
+                        "the peer has sent no handshake, and other connections are waiting");
+        (void)!skein_wait(&conns->inbound_ended, SKEIN_NEVER);
     }
+    return !skein_cancelled();
 }
 
 static void
 begin_inbound(struct link_tcp *tcp, struct skein_stream *stream, bool is_socket, uint64_t host)
 {
-    struct link_tcp_inbound *in = mem_zalloc(sizeof *in);
-    skein_scope_init(&in->scope);
-    in->conn = (struct peer_conn){.owner = tcp, .scope = &in->scope, .stream = stream};
-    in->is_socket = is_socket;
-    in->innermost = stream;
-    list_push_back(&tcp->inbounds, &in->link);
-    tcp->inbound_count++;
-    int rc = skein_spawn(&in->scope, "link-read", read_inbound, in, link_tcp_stack(tcp));
-    if (rc < 0) {
-        skein_stream_close(in->conn.stream);
-        if (is_socket)
-            skein_acceptor_release(&tcp->acceptor);
-        in->done = true;
+    struct inbound *in = mem_alloc(sizeof *in);
+    *in = (struct inbound){.base.conn.stream = stream, .is_socket = is_socket, .innermost = stream};
+    if (make_room(tcp, host) && peer_inbound_start(&tcp->conns, &in->base) == 0) {
+        net_guard_enter(&tcp->conns.strangers, &in->base.stranger, host);
+        net_guard_watch(&in->base.stranger, stream);
         return;
     }
-    net_guard_enter(&tcp->strangers, &in->stranger, host);
-    net_guard_watch(&in->stranger, stream);
-}
-
-static void
-evict(struct net_guard_entry *entry)
-{
-    struct link_tcp_inbound *in = BASE_CONTAINER_OF(entry, struct link_tcp_inbound, stranger);
-    link_tcp_refuse(&in->conn, "the peer has sent no handshake, and other connections are waiting");
-    skein_scope_cancel(&in->scope);
-}
-
-void
-link_tcp_init_inbounds(struct link_tcp *tcp)
-{
-    list_init(&tcp->inbounds);
-    net_guard_init(&tcp->strangers, (struct net_guard_options){.count_max = LINK_TCP_INBOUND_MAX,
-                                                               .timeout_ns = PEER_HANDSHAKE_NS,
-                                                               .evict = evict});
-}
-
-/* Returns whether a connection from @host may be accepted, if need be in a stranger's place. */
-static bool
-has_room(struct link_tcp *tcp, uint64_t host)
-{
-    if (tcp->inbound_count < LINK_TCP_INBOUND_MAX + (tcp->secure ? LINK_TCP_INBOUND_KEYED : 0))
-        return true;
-    struct net_guard_entry *evicted = net_guard_evict(&tcp->strangers, host);
-    if (evicted)
-        free_inbound(tcp, BASE_CONTAINER_OF(evicted, struct link_tcp_inbound, stranger));
-    return evicted != NULL;
-}
-
-static bool
-make_room(struct link_tcp *tcp, uint64_t host)
-{
-    link_tcp_reap_outbounds(tcp);
-    reap(tcp);
-    if (!skein_cancelled() && has_room(tcp, host))
-        return true;
-    tcp->stats.refused++;
-    return false;
+    tcp->conns.stats.refused++;
+    mem_free(in);
+    skein_stream_close(stream);
+    if (is_socket)
+        skein_acceptor_release(&tcp->acceptor);
 }
 
 void
 link_tcp_on_stream(void *owner, struct skein_stream *stream)
 {
-    if (make_room(owner, 0))
-        begin_inbound(owner, stream, false, 0);
-    else
-        skein_stream_close(stream);
+    begin_inbound(owner, stream, false, 0);
 }
 
 void
-link_tcp_accept(void *arg)
+link_tcp_listen(void *arg)
 {
     struct link_tcp *tcp = arg;
     struct skein_addr peer;
     int handle;
-    while ((handle = skein_acceptor_accept(&tcp->acceptor, &peer, SKEIN_NEVER)) >= 0) {
-        uint64_t host = net_guard_host(&peer);
-        if (make_room(tcp, host)) {
-            begin_inbound(tcp, skein_stream_from_socket(handle), true, host);
-            continue;
-        }
-        skein_acceptor_release(&tcp->acceptor);
-        skein_close(handle);
-    }
-}
-
-void
-link_tcp_end_inbounds(struct link_tcp *tcp)
-{
-    list_for_each (link, &tcp->inbounds)
-        skein_scope_cancel(&LIST_ENTRY(link, struct link_tcp_inbound, link)->scope);
-    while (!list_is_empty(&tcp->inbounds))
-        free_inbound(tcp, LIST_ENTRY(tcp->inbounds.next, struct link_tcp_inbound, link));
+    while ((handle = skein_acceptor_accept(&tcp->acceptor, &peer, SKEIN_NEVER)) >= 0)
+        begin_inbound(tcp, skein_stream_from_socket(handle), true, net_guard_host(&peer));
 }

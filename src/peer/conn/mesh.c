@@ -4,13 +4,74 @@
 
 #include "base/mem.h"
 #include "core/smp/call.h"
+#include "peer/durations.h"
+#include "peer/previous/interface/handshake.h"
 #include "peer/table/entry.h"
 #include "skein/call.h"
-#include "skein/dns.h"
 #include "skein/error.h"
 #include "skein/group.h"
 #include "skein/tls.h"
 #include "skein/timer.h"
+
+/* The limit, for each shard, on connections whose node has not been admitted yet. */
+#define HANDSHAKE_COUNT_MAX 256u
+
+/* ---- the connections ---- */
+
+void
+mesh_on_hang_up(struct mesh *mesh, uint32_t node)
+{
+    const struct peer_dialler *diallers = peer_mesh_peer(mesh, node)->diallers;
+    if (!diallers[0].conn.is_up && !diallers[1].conn.is_up)
+        mesh->ops->on_down(mesh->owner, node);
+}
+
+static void
+on_end(struct peer_conn *conn)
+{
+    struct mesh *mesh = mesh_of(conn->set);
+    if (conn->is_dialled) {
+        BASE_CONTAINER_OF(conn, struct peer_dialler, conn)->wanted_until_ns =
+            skein_deadline_in(PEER_UNWANTED_NS);
+        if (conn->hung_up)
+            mesh_on_hang_up(mesh, conn->node);
+        /* Forget the unanswered probes, because the node may return at once as a new process, which
+         * has had no chance to answer. */
+        peer_path_forget(&peer_mesh_peer(mesh, conn->node)->path);
+        skein_wake_all(&mesh->answered);
+    }
+    mesh->ops->on_lost(mesh->owner, conn->node, conn->is_dialled);
+    peer_on_lost(mesh->shard, conn->node);
+}
+
+/* Every shard dials, and lists that lag behind cause brief refusals. So only failures that last are
+ * logged. */
+static bool
+logs_failures(const struct peer_dialler *dialler)
+{
+    const struct mesh *mesh = mesh_of(dialler->conn.set);
+    return dialler->failure_count > 0 && net_redial_is_slowest(&dialler->pauses) &&
+           mesh->ops->needs_connections(mesh->owner);
+}
+
+static uint64_t
+write_timeout_ns(const struct peer_conn_set *conns)
+{
+    const struct mesh *mesh = mesh_of(conns);
+    return timeouts_ns(mesh->ops->timeouts(mesh->owner), TIMEOUT_ABANDON);
+}
+
+static const struct peer_conn_ops conn_ops = {.log_name = "partition",
+                                              .scope = PEER_CLUSTER,
+                                              .message_bytes_max = MESH_MESSAGE_BYTES_MAX,
+                                              .connect = mesh_connect,
+                                              .accept = mesh_accept,
+                                              .deliver = mesh_receive,
+                                              .on_end = on_end,
+                                              .logs_failures = logs_failures,
+                                              .write_timeout_ns = write_timeout_ns};
+
+/* ---- opening and closing ---- */
 
 int
 peer_mesh_init(struct mesh *mesh, struct peer_shard *shard, const struct mesh_owner_ops *ops,
@@ -19,12 +80,12 @@ peer_mesh_init(struct mesh *mesh, struct peer_shard *shard, const struct mesh_ow
     *mesh = (struct mesh){.shard = shard, .table = shard->node->table, .ops = ops, .owner = owner};
     skein_assert(shard->node->home == 0 && !shard->mesh);
     shard->mesh = mesh;
-    skein_scope_init(&mesh->fibers);
+    peer_conn_set_init(&mesh->conns, &conn_ops, mesh->table, HANDSHAKE_COUNT_MAX, PEER_DEAD_NS);
     skein_waitq_init(&mesh->answered);
     for (uint32_t i = 0; i < MESH_BUCKETS; i++)
         list_init(&mesh->peers[i]);
-    mesh_guard_init(mesh);
     mesh_hops_init(mesh);
+    previous_mesh_open(mesh);
     if (!mesh->table->secure)
         return 0;
     const struct skein_tls_options tls = {.key = link_secure_key(mesh->table->secure, false)};
@@ -42,8 +103,8 @@ peer_mesh_stop(struct mesh *mesh)
 {
     skein_assert(!mesh->shard->node->accepts_shards);
     mesh->closed = true;
-    skein_scope_cancel(&mesh->fibers);
-    skein_scope_join(&mesh->fibers);
+    skein_scope_cancel(&mesh->conns.fibers);
+    skein_scope_join(&mesh->conns.fibers);
     /* Wait until the other shards have handled the messages that this shard has posted to them,
      * because those messages point to state that is about to be freed. An empty call to each shard
      * does that, since it arrives after all earlier posts. This works even if the call is refused
@@ -56,47 +117,34 @@ peer_mesh_stop(struct mesh *mesh)
 void
 peer_mesh_deinit(struct mesh *mesh)
 {
-    skein_assert(mesh->closed && mesh->strangers.count == 0);
+    skein_assert(mesh->closed);
     mesh->shard->mesh = NULL;
     for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
         list_for_each_safe (link, &mesh->peers[i]) {
             struct mesh_peer *peer = LIST_ENTRY(link, struct mesh_peer, link);
-            for (struct mesh_queue *queue = peer->queues; queue < peer->queues + 2; queue++) {
-                skein_assert(!queue->running && !queue->up);
-                peer_queue_clear(&queue->messages);
-            }
+            peer_queue_clear(&peer->diallers[0].conn.queue);
+            peer_queue_clear(&peer->diallers[1].conn.queue);
             mem_free(peer);
         }
     }
     mesh_hops_deinit(mesh);
-    skein_dns_close(mesh->dns);
+    peer_conn_set_deinit(&mesh->conns);
     skein_tls_close(mesh->tls);
-    skein_tls_close(mesh->previous_tls);
+    previous_mesh_close(mesh);
 }
 
-struct peer_end
-mesh_end(const struct mesh *mesh)
-{
-    return (struct peer_end){mesh->shard->node->number,
-                             mesh->table->cluster_name,
-                             {LINK_VERSION_MIN, LINK_VERSION_MAX},
-                             mesh->tls};
-}
+/* ---- messages ---- */
 
 struct mesh_peer *
 peer_mesh_peer(struct mesh *mesh, uint32_t node)
 {
     struct skein_list *bucket = &mesh->peers[node % MESH_BUCKETS];
     list_for_each (link, bucket)
-        if (LIST_ENTRY(link, struct mesh_peer, link)->queues[0].target == node)
+        if (LIST_ENTRY(link, struct mesh_peer, link)->diallers[0].node == node)
             return LIST_ENTRY(link, struct mesh_peer, link);
     struct mesh_peer *peer = mem_zalloc(sizeof *peer);
-    for (struct mesh_queue *queue = peer->queues; queue < peer->queues + 2; queue++) {
-        queue->mesh = mesh;
-        queue->target = node;
-        peer_queue_init(&queue->messages);
-        skein_waitq_init(&queue->redial);
-    }
+    peer_dialler_init(&peer->diallers[0], &mesh->conns, node);
+    peer_dialler_init(&peer->diallers[1], &mesh->conns, node);
     list_init(&peer->long_polls);
     list_push_back(bucket, &peer->link);
     return peer;
@@ -107,25 +155,31 @@ peer_mesh_redial(struct mesh *mesh, uint32_t node)
 {
     for (uint32_t i = 0; i < MESH_BUCKETS; i++) {
         list_for_each (link, &mesh->peers[i]) {
-            struct mesh_queue *queues = LIST_ENTRY(link, struct mesh_peer, link)->queues;
-            if (node != 0 && queues[0].target != node)
+            struct peer_dialler *diallers = LIST_ENTRY(link, struct mesh_peer, link)->diallers;
+            if (node != 0 && diallers[0].node != node)
                 continue;
-            skein_wake_all(&queues[0].redial);
-            skein_wake_all(&queues[1].redial);
+            skein_wake_all(&diallers[0].redial);
+            skein_wake_all(&diallers[1].redial);
         }
     }
 }
 
 static void
-want(struct mesh_queue *queue)
+dial_main(void *dialler)
 {
-    struct mesh *mesh = queue->mesh;
-    if (queue->up || mesh->closed)
-        return;
-    queue->wanted_ns = skein_now_ns();
-    if (!queue->running)
-        queue->running = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh", mesh_dial,
-                                        queue, SKEIN_STACK_LARGE) == 0;
+    peer_dialler_run(dialler, net_redial_of(PEER_SHARD_BACKOFF_NS_MIN, PEER_SHARD_BACKOFF_NS_MAX));
+}
+
+/* Returns the connection of @dialler, and has it dialled unless it is up. */
+static struct peer_conn *
+want(struct mesh *mesh, struct peer_dialler *dialler)
+{
+    if (dialler->conn.is_up || mesh->closed)
+        return &dialler->conn;
+    dialler->wanted_until_ns = skein_deadline_in(PEER_UNWANTED_NS);
+    if (!dialler->is_running)
+        (void)!peer_dialler_start(dialler, dial_main, dialler);
+    return &dialler->conn;
 }
 
 bool
@@ -133,9 +187,7 @@ peer_mesh_connected(struct mesh *mesh, uint32_t node)
 {
     if (node == mesh->shard->node->number)
         return true;
-    struct mesh_queue *queue = &peer_mesh_peer(mesh, node)->queues[0];
-    want(queue);
-    return queue->up;
+    return want(mesh, &peer_mesh_peer(mesh, node)->diallers[0])->is_up;
 }
 
 int
@@ -147,14 +199,12 @@ peer_mesh_send(struct mesh *mesh, uint32_t node, const struct peer_head *head, s
         return -SKEIN_ETOOBIG;
     if (node == mesh->shard->node->number)
         return mesh_hop(mesh, head, first, rest);
-    struct mesh_queue *queue = peer_mesh_peer(mesh, node)->queues;
-    want(&queue[0]);
+    struct peer_dialler *diallers = peer_mesh_peer(mesh, node)->diallers;
+    struct peer_queue *queue = &want(mesh, &diallers[0])->queue;
     /* Use the second connection only while the first is busy, because one connection is cheaper. */
-    if (urgency == MESH_AHEAD) {
-        want(&queue[1]);
-        queue += queue[1].up && peer_queue_is_busy(&queue[0].messages);
-    }
-    size_t waiting_bytes = queue->messages.waiting.bytes;
+    if (urgency == MESH_AHEAD && want(mesh, &diallers[1])->is_up && peer_queue_is_busy(queue))
+        queue = &diallers[1].conn.queue;
+    size_t waiting_bytes = queue->waiting.bytes;
     if (waiting_bytes > 0 && waiting_bytes + count > MESH_QUEUE_BYTES_MAX)
         return -SKEIN_EAGAIN;
     uint8_t encoded[PEER_HEAD_BYTES];
@@ -162,7 +212,7 @@ peer_mesh_send(struct mesh *mesh, uint32_t node, const struct peer_head *head, s
     /* The caller may reuse its buffers, so the queue must take no reference. */
     const struct peer_parts parts = {bytes_borrow(encoded, sizeof encoded), first,
                                      bytes_borrow(rest.data, rest.count)};
-    return peer_queue_put(&queue->messages, &parts, urgency == MESH_BULK) ? 0 : -SKEIN_EAGAIN;
+    return peer_queue_put(queue, &parts, urgency == MESH_BULK) ? 0 : -SKEIN_EAGAIN;
 }
 
 void

@@ -2,8 +2,7 @@
 #ifndef PEER_CONN_MESH_H
 #define PEER_CONN_MESH_H
 
-#include "net/guard.h"
-#include "peer/conn/handshake.h"
+#include "peer/conn/set.h"
 #include "peer/liveness/peer_path.h"
 #include "peer/node.h"
 #include "peer/table.h"
@@ -23,29 +22,16 @@
 #define MESH_QUEUE_BYTES_MAX ((size_t)64 << 20)
 #define MESH_BUCKETS 64u
 
-/* One connection to a node, with the fiber that dials it and writes to it. */
-struct mesh_queue {
-    struct mesh *mesh;
-    uint32_t target;
-    struct peer_queue messages;
-    struct peer_conn conn;
-    struct skein_waitq redial; /* ends the pause after a failed attempt to connect */
-    bool running, up;
-    bool has_failed; /* the last attempt to connect has failed */
-    uint64_t failing_since_ns, wanted_ns;
-};
-
 struct mesh_peer {
     struct skein_list link;
-    /* Heartbeats and votes use the second queue while the first is busy, so that they never wait
-     * behind long messages. */
-    struct mesh_queue queues[2];
+    /* Heartbeats and votes use the second connection while the first is busy, so that they never
+     * wait behind long messages. */
+    struct peer_dialler diallers[2];
     struct path_evidence path;
     struct skein_addr source; /* the address from which the peer last connected */
 
     /* The rest belongs to the mesh's owner. */
     bool was_mute;                /* the path was silent when it was last checked */
-    bool takes_texts;             /* the peer accepts scripts by digest on this connection */
     struct skein_list long_polls; /* the calls that wait there; the first watches the peer */
 };
 
@@ -83,16 +69,13 @@ struct mesh {
     const struct mesh_owner_ops *ops;
     void *owner;
     struct replica_peer place; /* set by the owner: this node, until the table lists it */
-    struct skein_scope fibers;
+    struct peer_conn_set conns;
     bool closed;
     struct skein_list peers[MESH_BUCKETS];
-    struct mesh_hop *hops; /* the queues to this node's shards, indexed by shard */
-    struct skein_dns *dns;
+    struct mesh_hop *hops;          /* the queues to this node's shards, indexed by shard */
     struct skein_tls *tls;          /* NULL without a key */
-    struct skein_tls *previous_tls; /* for previous_choose_tls */
+    struct skein_tls *previous_tls; /* peer/previous/handshake.c */
     struct skein_waitq answered;    /* woken when a probed node is heard */
-    struct net_guard strangers;     /* the inbound connections whose node is not admitted yet */
-    uint64_t sent_bytes;
 };
 
 /*
@@ -135,7 +118,12 @@ void peer_on_shard(unsigned shard, int64_t (*fn)(void *arg), void *arg);
 
 /* ---- within src/peer ---- */
 
-struct peer_end mesh_end(const struct mesh *mesh);
+static inline struct mesh *
+mesh_of(const struct peer_conn_set *conns)
+{
+    return BASE_CONTAINER_OF(conns, struct mesh, conns);
+}
+
 /* mesh_deliver - handle a @message from @node's connection, or from another shard if @node is 0.
  * **Returns** 0, or -SKEIN_EPROTO if it is malformed. */
 int mesh_deliver(struct mesh *mesh, uint32_t node, struct bytes message);
@@ -146,12 +134,18 @@ void mesh_hops_deinit(struct mesh *mesh);
 int mesh_hop(struct mesh *mesh, const struct peer_head *head, struct bytes first,
              struct bytes rest);
 
-/* mesh_dial - the fiber of the struct mesh_queue in @arg. */
-void mesh_dial(void *arg);
+/* mesh_connect, mesh_accept, mesh_receive - for struct peer_conn_ops. */
+int mesh_connect(struct peer_dialler *dialler);
+void mesh_accept(struct peer_inbound *inbound);
+int mesh_receive(struct peer_conn *conn, struct bytes message);
+/* mesh_open_stream - as peer_conn_open, but QUIC is a stream of the link's connection. */
+int mesh_open_stream(struct mesh *mesh, struct peer_conn *conn,
+                     struct peer_dial *dial) SKEIN_MUST_CHECK;
+/* mesh_on_hang_up - report @node as down, unless this shard still has a connection to it. */
+void mesh_on_hang_up(struct mesh *mesh, uint32_t node);
 /* mesh_on_place - handle a message of the type PEER_TYPE_PLACE. */
 void mesh_on_place(struct mesh *mesh, uint32_t from, struct bytes message);
 
-void mesh_guard_init(struct mesh *mesh);
 /* mesh_take - on shard 0, take over the socket @handle, or if that is -1 the QUIC @stream, whose
  * first frame was @frame. */
 void mesh_take(struct mesh *mesh, int handle, struct skein_stream *stream, struct bytes frame);

@@ -3,45 +3,40 @@
 #include "peer/conn/mesh.h"
 
 #include "base/mem.h"
-#include "core/sched/internal.h"
 #include "net/stream/borrowed.h"
-#include "peer/durations.h"
 #include "peer/rotation.h"
-#include "peer/transport/link_tcp.h"
 #include "skein/error.h"
 #include "skein/file.h"
-#include "skein/group.h"
 #include "skein/net.h"
 #include "skein/socket.h"
 #include "skein/stream.h"
 
-/* The limit, for each shard, on connections whose node has not been admitted yet. */
-#define HANDSHAKE_COUNT_MAX 256u
-
 struct inbound {
-    struct peer_conn conn;
+    struct peer_inbound base;
     struct mesh *mesh;
-    struct net_guard_entry stranger;
-    struct skein_fiber *fiber;   /* NULL until it runs */
     int handle;                  /* the socket of a TCP connection, or -1 */
     struct skein_stream *stream; /* a QUIC stream of shard 0, if `handle` is -1 */
-    struct bytes frame;          /* the first frame, from which `greeting` borrows */
-    struct peer_greeting greeting;
-    uint32_t judged_version; /* the table's version when the node was last admitted */
+    uint32_t judged_version;     /* the table's version when the node was last admitted */
 };
+
+static struct inbound *
+inbound_of(struct peer_conn *conn)
+{
+    return BASE_CONTAINER_OF(conn, struct inbound, base.conn);
+}
 
 static struct mesh_applicant
 applicant_of(const struct inbound *in, bool is_new)
 {
-    const struct link_hello *hello = &in->greeting.hello;
-    return (struct mesh_applicant){hello->from, wire_load(hello->claim.cluster, 8), &in->conn.key,
-                                   is_new};
+    const struct link_hello *hello = &in->base.greeting.hello;
+    return (struct mesh_applicant){hello->from, wire_load(hello->claim.cluster, 8),
+                                   &in->base.conn.key, is_new};
 }
 
 static void
 judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_answer *answer)
 {
-    struct inbound *in = conn->owner;
+    struct inbound *in = inbound_of(conn);
     struct mesh *mesh = in->mesh;
     struct mesh_applicant applicant = applicant_of(in, true);
     /* Anybody may read the key history, which is signed. */
@@ -64,10 +59,10 @@ judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_
     }
 }
 
-static int
-deliver(struct peer_conn *conn, struct bytes message)
+int
+mesh_receive(struct peer_conn *conn, struct bytes message)
 {
-    struct inbound *in = conn->owner;
+    struct inbound *in = inbound_of(conn);
     struct mesh *mesh = in->mesh;
     uint32_t version = peer_table_version(mesh->table);
     if (version != in->judged_version) {
@@ -85,47 +80,30 @@ say_key_history(struct inbound *in, uint64_t deadline_ns)
     struct key_history history;
     peer_table_own_history(in->mesh->table, &history);
     size_t count = offsetof(struct key_history, list) + history.count * sizeof history.list[0];
-    (void)!skein_stream_write(in->conn.stream, &history, count, deadline_ns);
+    (void)!skein_stream_write(in->base.conn.stream, &history, count, deadline_ns);
 }
 
-static void
-free_inbound(struct inbound *in)
+void
+mesh_accept(struct peer_inbound *inbound)
 {
-    bytes_unref(&in->frame);
-    mem_free(in);
-}
-
-static void
-inbound_main(void *arg)
-{
-    struct inbound *in = arg;
+    struct peer_conn *conn = &inbound->conn;
+    struct inbound *in = inbound_of(conn);
     struct mesh *mesh = in->mesh;
-    struct peer_conn *conn = &in->conn;
-    const struct peer_end end = mesh_end(mesh);
     struct skein_endpoint source;
     conn->stream = in->stream ? stream_borrow(in->stream, 0) : skein_stream_from_socket(in->handle);
-    in->fiber = skein_fiber_self();
-    link_watch(in->handle);
     bool has_source = !in->stream && skein_net_peer(in->handle, &source) == 0;
-    in->stranger.host = net_guard_host(has_source ? &source.addr : NULL);
+    inbound->stranger.host = net_guard_host(has_source ? &source.addr : NULL);
     uint64_t deadline_ns = timeouts_deadline(mesh->ops->timeouts(mesh->owner), TIMEOUT_OPERATION);
-    /* The entry has no guard once it has been evicted, which can happen during each wait. */
-    bool is_admitted = in->stranger.guard &&
-                       peer_conn_accept(conn, &end, &in->greeting, judge, deadline_ns) == 0 &&
-                       in->stranger.guard;
-    if (is_admitted && conn->channel == LINK_HISTORY)
+    if (peer_inbound_accept(inbound, mesh->tls, judge, deadline_ns) < 0)
+        return;
+    if (conn->channel == LINK_HISTORY)
         say_key_history(in, deadline_ns);
-    net_guard_leave(&in->stranger);
-    if (is_admitted && conn->channel == LINK_SHARD && conn->node != end.node) {
-        if (has_source)
-            peer_mesh_peer(mesh, conn->node)->source = source.addr;
-        peer_mesh_redial(mesh, conn->node);
-        (void)peer_conn_receive(conn, mesh->table, MESH_MESSAGE_BYTES_MAX, deliver);
-        mesh->ops->on_lost(mesh->owner, conn->node, false);
-        peer_on_lost(mesh->shard, conn->node);
-    }
-    peer_conn_close(conn);
-    free_inbound(in);
+    if (conn->channel != LINK_SHARD || conn->node == mesh->shard->node->number)
+        return;
+    if (has_source)
+        peer_mesh_peer(mesh, conn->node)->source = source.addr;
+    peer_mesh_redial(mesh, conn->node);
+    peer_inbound_serve(inbound);
 }
 
 static int64_t
@@ -142,23 +120,8 @@ turn_away(struct inbound *in)
         peer_on_shard(0, close_stream, in->stream);
     else
         skein_close(in->handle);
-    free_inbound(in);
-}
-
-static void
-evict(struct net_guard_entry *entry)
-{
-    struct inbound *in = BASE_CONTAINER_OF(entry, struct inbound, stranger);
-    if (in->fiber)
-        fiber_cancel(in->fiber);
-}
-
-void
-mesh_guard_init(struct mesh *mesh)
-{
-    net_guard_init(&mesh->strangers, (struct net_guard_options){.count_max = HANDSHAKE_COUNT_MAX,
-                                                                .timeout_ns = PEER_DEAD_NS,
-                                                                .evict = evict});
+    bytes_unref(&in->base.frame);
+    mem_free(in);
 }
 
 static int64_t
@@ -166,13 +129,12 @@ adopt(void *arg)
 {
     struct inbound *in = arg;
     struct mesh *mesh = in->mesh;
-    if (mesh->closed || skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh-read",
-                                       inbound_main, in, SKEIN_STACK_LARGE) < 0) {
+    if (mesh->closed || peer_inbound_start(&mesh->conns, &in->base) < 0) {
         turn_away(in);
         return 0;
     }
-    net_guard_admit(&mesh->strangers, &in->stranger, 0);
-    net_guard_hear(&in->stranger); /* the link has read its first frame */
+    net_guard_admit(&mesh->conns.strangers, &in->base.stranger, 0);
+    net_guard_hear(&in->base.stranger); /* the link has read its first frame */
     return 0;
 }
 
@@ -194,12 +156,12 @@ mesh_take(struct mesh *mesh, int handle, struct skein_stream *stream, struct byt
     const struct peer_node *node = mesh->shard->node;
     struct inbound *in = mem_zalloc(sizeof *in);
     skein_assert(node->accepts_shards && mesh->shard->index == 0);
-    in->conn.owner = in;
     in->handle = handle;
     in->stream = stream;
-    in->frame = bytes_copy(frame.data, frame.count);
-    int rc = peer_greeting_decode(in->frame, stream != NULL, &in->greeting);
-    in->mesh = node->shards[in->greeting.shard % node->shard_count]->mesh;
-    if (rc < 0 || skein_spawn(&mesh->fibers, "mesh-accept", hand_over, in, SKEIN_STACK_SMALL) < 0)
+    in->base.frame = bytes_copy(frame.data, frame.count);
+    int rc = peer_greeting_decode(in->base.frame, stream != NULL, &in->base.greeting);
+    in->mesh = node->shards[in->base.greeting.shard % node->shard_count]->mesh;
+    if (rc < 0 ||
+        skein_spawn(&mesh->conns.fibers, "mesh-accept", hand_over, in, SKEIN_STACK_SMALL) < 0)
         turn_away(in);
 }

@@ -14,14 +14,10 @@
 
 #include "core/smp/call.h"
 #include "net/addr.h"
-#include "net/dialer.h"
 #include "net/stream/borrowed.h"
-#include "obs/log.h"
 #include "peer/conn/link_relay.h"
-#include "peer/conn/previous.h"
-#include "peer/durations.h"
 #include "peer/liveness/peer_table.h"
-#include "peer/outage.h"
+#include "peer/previous/interface/handshake.h"
 #include "peer/rotation.h"
 #include "skein/call.h"
 #include "skein/error.h"
@@ -65,16 +61,11 @@ dial_link_in_task(void *arg)
     return rc < 0 ? rc : task.result;
 }
 
-/* Opens a socket, or a stream of the link's QUIC connection. */
-static int
-open_stream(struct mesh *mesh, struct peer_conn *conn, struct peer_dial *dial)
+int
+mesh_open_stream(struct mesh *mesh, struct peer_conn *conn, struct peer_dial *dial)
 {
-    if (!dial->is_quic) {
-        int rc = peer_conn_open(conn, dial);
-        if (rc == 0)
-            link_watch(skein_stream_socket(conn->stream));
-        return rc;
-    }
+    if (!dial->is_quic)
+        return peer_conn_open(conn, dial);
     struct link_dial quic = {mesh->shard->node->link, &dial->peer,
                              timeout_ns(mesh, TIMEOUT_FAILOVER)};
     int rc = mesh->shard->index == 0 ? dial_link(&quic)
@@ -88,11 +79,11 @@ static struct peer_dial
 dial_of(struct mesh *mesh, const struct replica_peer *peer, enum link_channel channel,
         enum timeout patience)
 {
-    return (struct peer_dial){.end = mesh_end(mesh),
+    return (struct peer_dial){.end = peer_end_of(mesh->table, mesh->tls),
                               .peer = *peer,
                               .channel = channel,
                               .deadline_ns = skein_deadline_in(timeout_ns(mesh, patience)),
-                              .dns = &mesh->dns,
+                              .dns = &mesh->conns.dns,
                               .connect_ns = timeout_ns(mesh, TIMEOUT_ANSWER),
                               .shard = mesh->shard->index,
                               .wants_details = true};
@@ -104,15 +95,10 @@ connect_to(struct mesh *mesh, struct peer_conn *conn, struct peer_dial *dial,
            uint32_t failure_count)
 {
     dial->turn = (failure_count + 1) / 2; /* only every second attempt need use the name */
-    int rc = open_stream(mesh, conn, dial);
+    int rc = mesh_open_stream(mesh, conn, dial);
     if (rc == 0)
         rc = peer_conn_greet(conn, dial);
-    if (rc != PEER_UNANSWERED)
-        return rc;
-    peer_conn_close(conn);
-    dial->end.tls = previous_choose_tls(mesh, failure_count);
-    rc = open_stream(mesh, conn, dial);
-    return rc < 0 ? rc : previous_greet(conn, dial);
+    return rc == PEER_UNANSWERED ? previous_connect(mesh, conn, dial, failure_count) : rc;
 }
 
 bool
@@ -164,44 +150,44 @@ goes_by_link(struct mesh *mesh, const struct peer_route *route, uint32_t failure
 /* Tells the owner of a refusal that concerns this node's place in the cluster. Any other refusal
  * usually comes from a node whose list lags behind. */
 static int
-take_refusal(struct mesh *mesh, uint32_t node, const struct peer_answer *answer)
+take_refusal(struct mesh *mesh, struct peer_dialler *dialler, const struct peer_answer *answer)
 {
+    dialler->verdict = answer->verdict;
     bool is_unlisted = answer->verdict == LINK_WRONG_NODE && answer->details_bytes == 4;
     if (!is_unlisted && answer->verdict != LINK_OTHER_CLUSTER)
         return -SKEIN_EREFUSED;
-    mesh->ops->on_refusal(mesh->owner, node, answer->verdict,
+    mesh->ops->on_refusal(mesh->owner, dialler->node, answer->verdict,
                           (uint32_t)wire_load(answer->details, 4));
     return -SKEIN_EIDENTITY;
 }
 
 static int
-connect_queue(struct mesh_queue *queue, uint32_t failure_count)
+connect_once(struct mesh *mesh, struct peer_dialler *dialler)
 {
-    struct mesh *mesh = queue->mesh;
     struct wire_writer credential = {0};
     struct peer_route route;
-    skein_assert(!queue->up && !queue->conn.stream);
-    queue->conn = (struct peer_conn){0};
-    if (!peer_table_route(mesh->table, PEER_CLUSTER, queue->target, failure_count, &route))
+    uint32_t failure_count = dialler->failure_count;
+    if (!peer_table_route(mesh->table, PEER_CLUSTER, dialler->node, failure_count, &route))
         return -SKEIN_ENOTFOUND;
     struct peer_dial dial = dial_of(mesh, &route.peer, LINK_SHARD, TIMEOUT_OPERATION);
     dial.is_quic = goes_by_link(mesh, &route, failure_count);
     dial.is_keyed = route.is_keyed;
+    dialler->transport = peer_dial_transport(&dial);
     wire_store(dial.claim.cluster, mesh->ops->cluster_id(mesh->owner), 8);
     if (route.is_keyed &&
         rotation_put_credential(mesh->shard->node->link->keys, dial.end.cluster_name, dial.end.node,
                                 &credential))
         dial.credential = bytes_borrow(credential.data, credential.count);
-    int rc = connect_to(mesh, &queue->conn, &dial, failure_count);
+    int rc = connect_to(mesh, &dialler->conn, &dial, failure_count);
     wire_writer_deinit(&credential);
     /* The node has another key. Find it out, because the cluster's list may lag for a long time:
      * the root records no key while another membership change waits. */
     if (rc == -SKEIN_EIDENTITY && dial.is_quic)
-        peer_table_on_wrong_key(mesh->table, PEER_CLUSTER, queue->target);
+        peer_table_on_wrong_key(mesh->table, PEER_CLUSTER, dialler->node);
     else if (rc == -SKEIN_EIDENTITY && route.is_keyed)
         ask_for_successor(mesh, &route.peer, failure_count);
     if (rc == 0 && dial.answer.verdict != LINK_WELCOME)
-        return take_refusal(mesh, queue->target, &dial.answer);
+        return take_refusal(mesh, dialler, &dial.answer);
     return rc;
 }
 
@@ -240,131 +226,32 @@ mesh_on_place(struct mesh *mesh, uint32_t from, struct bytes message)
 
 /* ---- the connection ---- */
 
-/* Tells the owner that the node is down, if the @error of @queue is evidence of that. */
-static void
-note_error(const struct mesh_queue *queue, int error)
+int
+mesh_connect(struct peer_dialler *dialler)
 {
-    struct mesh *mesh = queue->mesh;
-    const struct mesh_queue *queues = peer_mesh_peer(mesh, queue->target)->queues;
-    if (link_is_hang_up(error) && !queues[0].up && !queues[1].up)
-        mesh->ops->on_down(mesh->owner, queue->target);
-}
-
-/* Nothing arrives on this connection, so a read returns only at its end. */
-static void
-await_end(void *arg)
-{
-    struct mesh_queue *queue = arg;
-    uint8_t byte;
-    ssize_t n = skein_stream_read(queue->conn.stream, &byte, 1, SKEIN_NEVER);
-    queue->up = false;
-    note_error(queue, n == 0 ? -SKEIN_EEOF : (int)n);
-    skein_wake_all(&queue->messages.wake);
-}
-
-static void
-write_messages(struct mesh_queue *queue)
-{
-    struct mesh *mesh = queue->mesh;
-    struct peer_queue *messages = &queue->messages;
-    uint32_t listed_version = peer_table_version(mesh->table) - 1;
-    int rc = 0;
-    while (rc == 0 && queue->up) {
-        if (listed_version != peer_table_version(mesh->table)) {
-            listed_version = peer_table_version(mesh->table);
-            if (!peer_table_listing(mesh->table, PEER_CLUSTER, queue->target, NULL))
-                break;
-        }
-        if (messages->waiting.message_count == 0) {
-            rc = skein_wait(&messages->wake, SKEIN_NEVER);
-            continue;
-        }
-        peer_queue_take(messages);
-        mesh->sent_bytes += messages->writing.bytes;
-        rc = peer_conn_write(&queue->conn, &messages->writing, timeout_ns(mesh, TIMEOUT_ABANDON));
-        peer_queue_done(messages);
-    }
-}
-
-static void
-use_connection(struct mesh_queue *queue)
-{
-    struct mesh *mesh = queue->mesh;
-    struct mesh_peer *peer = peer_mesh_peer(mesh, queue->target);
+    struct mesh *mesh = mesh_of(dialler->conn.set);
+    struct mesh_peer *peer = peer_mesh_peer(mesh, dialler->node);
     struct skein_endpoint remote;
-    struct skein_scope watcher;
-    int handle = skein_stream_socket(queue->conn.stream);
-    bool has_addr = handle >= 0 && skein_net_peer(handle, &remote) == 0;
-    peer_table_on_connected(mesh->table, queue->target, has_addr ? &remote.addr : NULL,
-                            &queue->conn.key);
-    /* Forget earlier probes, because those that were sent without a connection were dropped. */
-    if (queue == &peer->queues[0])
-        peer_path_forget(&peer->path);
-    skein_scope_init(&watcher);
-    queue->up = skein_spawn(&watcher, "mesh-watch", await_end, queue, SKEIN_STACK_LARGE) == 0;
-    if (queue == &peer->queues[0] && handle >= 0)
-        send_place(mesh, queue->target);
-    write_messages(queue);
-    queue->up = false;
-    queue->wanted_ns = skein_now_ns();
-    /* Forget the unanswered probes, because the node may return at once as a new process, which has
-     * had no chance to answer. */
-    peer_path_forget(&peer->path);
-    skein_wake_all(&mesh->answered);
-    mesh->ops->on_lost(mesh->owner, queue->target, true);
-    peer_on_lost(mesh->shard, queue->target);
-    skein_scope_cancel(&watcher);
-    skein_scope_join(&watcher);
-}
-
-/* Counts a failed attempt as an unanswered probe, so that later questions to the node do not wait
- * out the full timeout again. */
-static void
-note_failure(const struct mesh_queue *queue, int error)
-{
-    struct mesh_peer *peer = peer_mesh_peer(queue->mesh, queue->target);
-    if (!peer->queues[0].up && peer->path.asked_ns == 0)
+    int rc = connect_once(mesh, dialler);
+    /* Count a failed attempt as an unanswered probe, so that later questions to the node do not
+     * wait out the full timeout again. */
+    if (rc < 0 && !peer->diallers[0].conn.is_up && peer->path.asked_ns == 0)
         peer->path.asked_ns = skein_now_ns();
     /* Only a refused connection shows that the node is down. A running node also hangs up during
      * the handshake, as while it is starting. */
-    if (error == -ECONNREFUSED)
-        note_error(queue, error);
-}
-
-void
-mesh_dial(void *arg)
-{
-    struct mesh_queue *queue = arg;
-    struct mesh *mesh = queue->mesh;
-    struct net_redial redial = net_redial_of(PEER_SHARD_BACKOFF_NS_MIN, PEER_SHARD_BACKOFF_NS_MAX);
-    struct link_outage outage = {0};
-    uint32_t self = mesh->shard->node->number, failure_count = 0;
-    uint64_t redial_ns;
-    int last_rc = 0;
-    do {
-        int rc = connect_queue(queue, failure_count);
-        failure_count = rc < 0 ? failure_count + 1 : 0;
-        if (!queue->has_failed)
-            queue->failing_since_ns = skein_now_ns();
-        queue->has_failed = rc < 0;
-        if (rc == 0) {
-            use_connection(queue);
-            outage = (struct link_outage){0};
-        } else if (rc != -SKEIN_ECANCELED) {
-            bool is_needed = mesh->ops->needs_connections(mesh->owner);
-            note_failure(queue, rc);
-            if (rc != last_rc && net_redial_is_slowest(&redial))
-                obs_log(is_needed ? link_outage_level(rc) : OBS_DEBUG, "partition",
-                        "cannot connect to a node", "node=%u peer=%u error=%s", self, queue->target,
-                        skein_error_name(last_rc = rc));
-            if (is_needed && link_outage_is_due(&outage))
-                obs_log(OBS_WARN, "partition", "still cannot connect", "node=%u peer=%u error=%s",
-                        self, queue->target, skein_error_name(rc));
-        }
-        peer_conn_close(&queue->conn);
-        peer_queue_clear(&queue->messages);
-        redial_ns = net_redial_at(&redial, rc == 0);
-    } while (skein_wait(&queue->redial, redial_ns) != -SKEIN_ECANCELED &&
-             skein_now_ns() - queue->wanted_ns < PEER_UNWANTED_NS);
-    queue->running = false;
+    if (link_is_hang_up(rc) && rc == -ECONNREFUSED)
+        mesh_on_hang_up(mesh, dialler->node);
+    if (rc < 0)
+        return rc;
+    int handle = skein_stream_socket(dialler->conn.stream);
+    bool has_addr = handle >= 0 && skein_net_peer(handle, &remote) == 0;
+    peer_table_on_connected(mesh->table, dialler->node, has_addr ? &remote.addr : NULL,
+                            &dialler->conn.key);
+    if (dialler != &peer->diallers[0])
+        return 0;
+    /* Forget earlier probes, because those that were sent without a connection were dropped. */
+    peer_path_forget(&peer->path);
+    if (handle >= 0)
+        send_place(mesh, dialler->node);
+    return 0;
 }

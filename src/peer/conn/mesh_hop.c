@@ -167,8 +167,8 @@ mesh_hop(struct mesh *mesh, const struct peer_head *head, struct bytes first, st
     if (post(hop, head, first, rest))
         return 0;
     if (!hop->running && !mesh->closed)
-        hop->running = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->fibers, "mesh", carry, hop,
-                                      SKEIN_STACK_LARGE) == 0;
+        hop->running = skein_spawn_at(SKEIN_PRIORITY_CRITICAL, &mesh->conns.fibers, "mesh", carry,
+                                      hop, SKEIN_STACK_LARGE) == 0;
     if ((hop->waiting.count > 0 && hop->waiting.count + count > MESH_QUEUE_BYTES_MAX) ||
         !spare_reserve(&hop->waiting, LENGTH_BYTES + count))
         return -SKEIN_EAGAIN;

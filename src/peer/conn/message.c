@@ -40,7 +40,7 @@ peer_way_apart(struct peer_shard *shard, uint32_t node)
         return PEER_WAY_NONE;
     if (node == shard->node->number)
         return PEER_WAY_CURRENT;
-    uint16_t version = peer_mesh_peer(shard->mesh, node)->queues[0].conn.version;
+    uint16_t version = peer_mesh_peer(shard->mesh, node)->diallers[0].conn.version;
     return version < LINK_VERSION_MAX ? PEER_WAY_PREVIOUS : PEER_WAY_CURRENT;
 }
 

@@ -45,12 +45,6 @@ peer_node_open(struct replica_link *link, uint32_t number)
 }
 
 void
-peer_node_stop(struct peer_node *node)
-{
-    skein_assert(skein_shard_index() == node->home);
-}
-
-void
 peer_node_close(struct peer_node *node)
 {
     peer_calls_close(node);

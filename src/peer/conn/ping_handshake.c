@@ -17,8 +17,10 @@
 #include <string.h>
 
 #include "net/identity/digest.h"
-#include "peer/conn/previous.h"
+#include "net/stream/socket.h"
+#include "peer/conn/set.h"
 #include "peer/liveness/peer_table.h"
+#include "peer/previous/interface/handshake.h"
 #include "skein/shard.h"
 
 _Static_assert(ECHO_MAC_BYTES == DIGEST_BYTES, "a seal uses HMAC-SHA-256");
@@ -30,66 +32,14 @@ _Static_assert(ECHO_MAC_BYTES == DIGEST_BYTES, "a seal uses HMAC-SHA-256");
  */
 static const char label[16] = "skein-ping/1";
 
-/* A stream that borrows a socket for the TLS handshake. Closing the stream leaves the socket
- * open. */
-struct lent_socket {
-    struct skein_stream base;
-    int handle; /* -1 once TLS must not write any more */
-};
-
-static ssize_t
-lent_read(struct skein_stream *stream, void *data, size_t count, uint64_t deadline_ns)
-{
-    return skein_socket_recv(((struct lent_socket *)stream)->handle, data, count, deadline_ns);
-}
-
+/* Closes @conn, but keeps the socket of its @innermost stream. TLS thus sends no closing alert,
+ * which the peer would mistake for a ping record. **Returns** the socket. */
 static int
-lent_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
+keep_socket(struct peer_conn *conn, struct skein_stream *innermost)
 {
-    int handle = ((struct lent_socket *)stream)->handle;
-    int rc = handle < 0 ? -SKEIN_ECLOSED : 0;
-    for (int i = 0; i < iov_count && rc == 0; i++)
-        rc = skein_socket_send(handle, iov[i].iov_base, iov[i].iov_len, deadline_ns);
-    return rc;
-}
-
-static int
-lent_shutdown(struct skein_stream *stream, uint64_t deadline_ns)
-{
-    return 0;
-}
-
-static void
-lent_close(struct skein_stream *stream)
-{
-}
-
-static struct skein_stream *
-lend(struct lent_socket *lent, int handle)
-{
-    static const struct skein_stream_ops ops = {
-        .read = lent_read, .writev = lent_writev, .shutdown = lent_shutdown, .close = lent_close};
-    *lent = (struct lent_socket){.handle = handle};
-    skein_stream_init(&lent->base, &ops);
-    return &lent->base;
-}
-
-/* Closes the TLS stream without sending its closing alert, which the peer would mistake for a ping
- * record. */
-static void
-take_back(struct lent_socket *lent, struct skein_stream *stream)
-{
-    lent->handle = -1;
-    skein_stream_close(stream);
-}
-
-static struct peer_end
-end_of(const struct peer_table *table)
-{
-    return (struct peer_end){table->node,
-                             table->cluster_name,
-                             {LINK_VERSION_MIN, LINK_VERSION_MAX},
-                             link_secure_tls(table->secure)};
+    int handle = socket_stream_take(innermost);
+    peer_conn_close(conn);
+    return handle;
 }
 
 /* ---- the dialler ---- */
@@ -111,14 +61,14 @@ static int
 greet_with(int (*greet)(struct peer_conn *conn, struct peer_dial *dial), int handle,
            struct peer_dial *dial, struct echo_seal *out_seal)
 {
-    struct lent_socket lent;
-    struct peer_conn conn = {.stream = lend(&lent, handle)};
+    struct skein_stream *innermost = skein_stream_from_socket(handle);
+    struct peer_conn conn = {.stream = innermost};
     int rc = greet(&conn, dial);
     if (rc == 0 && dial->answer.verdict != LINK_WELCOME)
         rc = -SKEIN_EEOF;
     if (rc == 0 && dial->is_keyed)
         rc = send_secret(&conn, out_seal, dial->deadline_ns);
-    take_back(&lent, conn.stream);
+    (void)keep_socket(&conn, innermost);
     return rc;
 }
 
@@ -128,7 +78,7 @@ int
 ping_greet(const struct peer_entry *peer, int *handle, bool is_keyed, struct echo_seal *out_seal)
 {
     uint64_t timeout_ns = peer_table_timeout_ns(peer->table, peer->node, TIMEOUT_OPERATION);
-    struct peer_dial dial = {.end = end_of(peer->table),
+    struct peer_dial dial = {.end = peer_end_of(peer->table, link_secure_tls(peer->table->secure)),
                              .peer = {.node = peer->node, .addr = peer->addr, .key = peer->key},
                              .channel = LINK_PINGS,
                              .is_keyed = is_keyed,
@@ -167,7 +117,7 @@ static void
 judge(struct peer_conn *conn, const struct peer_greeting *greeting, struct peer_answer *answer)
 {
     if (answer->verdict == LINK_WELCOME &&
-        !admits(peer_table_find(conn->owner, greeting->hello.from), conn))
+        !admits(peer_table_find(conn->set->table, greeting->hello.from), conn))
         answer->verdict = LINK_WRONG_NODE;
 }
 
@@ -185,34 +135,22 @@ receive_secret(struct peer_conn *conn, struct echo_seal *out_seal, uint64_t dead
     return rc;
 }
 
-/* **Returns** the peer whose pings @handle may carry, or NULL. */
-static struct peer_entry *
-shake_hands(struct peer_table *table, int handle, struct bytes frame, struct echo_seal *out_seal)
+void
+ping_accept(struct peer_inbound *inbound, struct skein_stream *innermost)
 {
-    struct peer_greeting greeting;
-    if (!table || peer_greeting_decode(frame, false, &greeting) < 0)
-        return NULL;
-    const struct peer_end end = end_of(table);
-    struct lent_socket lent;
-    struct peer_conn conn = {.owner = table, .stream = lend(&lent, handle)};
+    struct peer_conn *conn = &inbound->conn;
+    struct peer_table *table = conn->set->table;
     const struct timeouts timeouts = {table->election_ns, peer_table_round_trip_max_ns(table)};
     uint64_t deadline_ns = timeouts_deadline(timeouts, TIMEOUT_OPERATION);
-    int rc = peer_conn_accept(&conn, &end, &greeting, judge, deadline_ns);
-    if (rc == 0 && replica_key_is_set(&conn.key))
-        rc = receive_secret(&conn, out_seal, deadline_ns);
-    take_back(&lent, conn.stream);
-    /* The peer's key may have been replaced or revoked during these waits. */
-    struct peer_entry *peer = rc == 0 ? peer_table_find(table, conn.node) : NULL;
-    return admits(peer, &conn) ? peer : NULL;
-}
-
-void
-ping_accept(struct peer_table *table, int handle, struct bytes frame)
-{
     struct echo_seal seal = {0};
-    link_watch(handle); /* this may suspend, so it must precede the checks of the key */
-    struct peer_entry *peer = shake_hands(table, handle, frame, &seal);
-    if (!peer) {
+    link_watch(skein_stream_socket(innermost));
+    int rc = peer_inbound_accept(inbound, link_secure_tls(table->secure), judge, deadline_ns);
+    if (rc == 0 && replica_key_is_set(&conn->key))
+        rc = receive_secret(conn, &seal, deadline_ns);
+    int handle = keep_socket(conn, innermost);
+    /* The peer's key may have been replaced or revoked during these waits. */
+    struct peer_entry *peer = rc == 0 ? peer_table_find(table, conn->node) : NULL;
+    if (!admits(peer, conn)) {
         skein_close(handle);
         return;
     }

@@ -18,7 +18,7 @@
 #include "core/io/echo.h"
 #include "net/identity/digest.h"
 #include "net/stream/socket.h"
-#include "peer/conn/handshake.h"
+#include "peer/conn/set.h"
 #include "peer/liveness/internal.h"
 #include "peer/liveness/ping_meter.h"
 #include "peer/table/entry.h"
@@ -112,6 +112,21 @@ test_losses(void **state)
     assert_true(ping(&meter, 0, 1, 1));
 }
 
+/* Does what the peer port does with the socket @handle, whose first @frame has been read. */
+static void
+pass_to_pings(struct peer_table *table, int handle, struct bytes frame)
+{
+    struct peer_conn_set set;
+    struct peer_inbound inbound = {.conn = {&set, .stream = skein_stream_from_socket(handle)}};
+    peer_conn_set_init(&set, NULL, table, 1, SECOND_NS);
+    net_guard_enter(&set.strangers, &inbound.stranger, 0);
+    if (peer_greeting_decode(frame, false, &inbound.greeting) == 0)
+        ping_accept(&inbound, inbound.conn.stream);
+    net_guard_leave(&inbound.stranger);
+    peer_conn_close(&inbound.conn);
+    peer_conn_set_deinit(&set);
+}
+
 /* **Returns** a blocking socket whose other end has been offered to @table. */
 static int
 offer(struct peer_table *table, int listener, const char *hello, size_t count)
@@ -125,7 +140,7 @@ offer(struct peer_table *table, int listener, const char *hello, size_t count)
     skein_assert(fd >= 0 && connect(fd, (struct sockaddr *)&to, sizeof to) == 0);
     int handle = skein_socket_accept(listener, &addr, SKEIN_NEVER);
     skein_assert(handle >= 0);
-    ping_accept(table, handle, bytes_borrow(hello, count));
+    pass_to_pings(table, handle, bytes_borrow(hello, count));
     return fd;
 }
 
@@ -163,7 +178,6 @@ answer_pings(void *arg)
     struct skein_addr addr = {.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}};
     struct peer_table *table = peer_table_open(1, "test", TIMEOUT_NS, NULL, true);
     int listener = skein_socket_listen(&addr, 8), held = reserve_port(&addr.port);
-    expect_closed(offer(NULL, listener, hello, count));
     expect_closed(offer(table, listener, hello, count)); /* node 2 has not been met */
     peer_table_on_connected(table, 2, &addr, NULL);
     for (size_t part = 0; part < count; part++)
@@ -381,7 +395,7 @@ accept_one(void *arg)
 {
     int handle = skein_socket_accept(keyed_listener, &(struct skein_addr){0}, SKEIN_NEVER);
     struct bytes frame = read_frame(handle);
-    ping_accept(nodes[1].table, handle, frame);
+    pass_to_pings(nodes[1].table, handle, frame);
     bytes_unref(&frame);
 }
 

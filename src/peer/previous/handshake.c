@@ -10,7 +10,7 @@
  *   pings     u8 128, or 129 with keys | u16 from | u16 to | cluster name
  *             Answer: with keys, one byte in TLS; otherwise nothing.
  */
-#include "peer/conn/previous.h"
+#include "peer/previous/interface/handshake.h"
 
 #include <string.h>
 
@@ -161,8 +161,8 @@ previous_greet(struct peer_conn *conn, struct peer_dial *dial)
 
 /* That release reads no endorsement from a shard, and until its map has the new key it accepts a
  * poll only with the previous key. So shard 0 alternates between the two during a rotation. */
-struct skein_tls *
-previous_choose_tls(struct mesh *mesh, uint32_t failure_count)
+static struct skein_tls *
+choose_tls(struct mesh *mesh, uint32_t failure_count)
 {
     struct link_secure *secure = mesh->table->secure;
     const struct skein_tls_options options = {.key = secure ? link_secure_key(secure, true) : NULL};
@@ -171,4 +171,44 @@ previous_choose_tls(struct mesh *mesh, uint32_t failure_count)
     if (!mesh->previous_tls && skein_tls_open_why(&mesh->previous_tls, &options, NULL) < 0)
         return mesh->tls;
     return mesh->previous_tls;
+}
+
+int
+previous_connect(struct mesh *mesh, struct peer_conn *conn, struct peer_dial *dial,
+                 uint32_t failure_count)
+{
+    /* Keep the queue, whose messages have waited for this attempt. */
+    skein_stream_close(conn->stream);
+    conn->stream = NULL;
+    dial->end.tls = choose_tls(mesh, failure_count);
+    int rc = mesh_open_stream(mesh, conn, dial);
+    return rc < 0 ? rc : previous_greet(conn, dial);
+}
+
+/* ---- after the handshake ---- */
+
+/* That release names a script by its digest only after its peer has echoed an offer, whose body is
+ * the u16 shard of the sender. */
+enum { OFFER_TEXTS = 9, TAKES_TEXTS };
+
+static void
+take_offer(void *arg, const struct peer_head *head, struct bytes body)
+{
+    struct mesh *mesh = arg;
+    struct wire_reader in = wire_reader_of(body.data, body.count);
+    const struct peer_head back = {TAKES_TEXTS, mesh->shard->node->number, wire_get_u16(&in)};
+    (void)peer_mesh_send(mesh, head->from, &back, body, (struct bytes){0}, MESH_IN_TURN);
+}
+
+void
+previous_mesh_open(struct mesh *mesh)
+{
+    peer_handle(mesh->shard, OFFER_TEXTS, take_offer, mesh);
+}
+
+void
+previous_mesh_close(struct mesh *mesh)
+{
+    peer_handle(mesh->shard, OFFER_TEXTS, NULL, NULL);
+    skein_tls_close(mesh->previous_tls);
 }

@@ -180,8 +180,10 @@ bool peer_entry_is_revoked(const struct peer_entry *peer);
  * **Returns** 0; -SKEIN_EEOF if the peer refuses; an error of the socket or of TLS. */
 int ping_greet(const struct peer_entry *peer, int *handle, bool is_keyed,
                struct echo_seal *out_seal) SKEIN_MUST_CHECK;
-/* ping_accept - take over @handle, whose first @frame asks for pings. @table may be NULL. */
-void ping_accept(struct peer_table *table, int handle, struct bytes frame);
+/* ping_accept - take over the socket of @inbound, whose greeting asks for pings. @innermost is its
+ * stream from skein_stream_from_socket. */
+struct peer_inbound;
+void ping_accept(struct peer_inbound *inbound, struct skein_stream *innermost);
 
 /* ---- ping.c ---- */
 /* ping_main - the fiber of one peer (arg). It ends when the peer cannot be connected to. */

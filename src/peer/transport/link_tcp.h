@@ -30,7 +30,7 @@
  * prove the key that is listed for the number in its hello. Plaintext remains possible only with a
  * peer that has no key, on loopback, and during a migration (docs/design/membership.md).
  *
- * Each peer and channel may queue queue_bytes_max. At most 64 connections are accepted at a time,
+ * Each connection may queue queue_bytes_max. At most 64 connections are accepted at a time,
  * and a new connection evicts the oldest that has sent no hello. A hello must arrive within 5 s,
  * and a frame has at most REPLICA_MESSAGE_BYTES_MAX. A peer that reads nothing, or acknowledges
  * nothing, for 10 s is disconnected.
@@ -41,8 +41,6 @@ struct link_tcp_options {
     const struct replica_peer *peers; /* includes this node, whose entry says where to listen */
     uint32_t peer_count;
     uint64_t queue_bytes_max; /* default 64 MiB */
-    /* The protocol versions to offer (link_frame.h); {0, 0} means all that this build speaks. */
-    struct link_versions versions;
     /* Where to listen. If it is NULL, the link uses this node's entry in `peers`. */
     const struct skein_addr *listen;
     const char *listen_host;     /* A host name that replaces the address in `listen`, or NULL. */
@@ -68,7 +66,7 @@ struct link_tcp_options {
  * link_tcp_open - create a link, and copy @options. The link does nothing until its `start`, which
  * may return -EADDRINUSE.
  * **Ownership**: the link's `stop` frees it. **Returns** 0; -SKEIN_EINVALID if @node is not among
- * the peers, a count is out of range, or this build does not speak the versions.
+ * the peers, or a count is out of range.
  */
 int link_tcp_open(struct replica_link **out_link,
                   const struct link_tcp_options *options) SKEIN_MUST_CHECK;

@@ -4,6 +4,8 @@
 
 #include "peer/link_frame.h"
 
+#define LINK_VERSIONS ((struct link_versions){LINK_VERSION_MIN, LINK_VERSION_MAX})
+
 /*
  * The hello is the first frame that a dialler sends:
  *   u64 magic | u16 highest version | u32 from | u32 to | u8 name bytes | name |

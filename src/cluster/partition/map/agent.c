@@ -184,7 +184,7 @@ partition_node_is_up(const struct partition_shard *shard, uint32_t node)
      * the root, and their clients must not be sent to a dead node. */
     const struct mesh_peer *peer = mesh_peer(host->shards[0], node);
     if (!mesh_connected(host->shards[0], node))
-        return !is_silent && !peer->queues[0].has_failed;
+        return !is_silent && peer->diallers[0].failing_since_ns == 0;
     return mesh_reach(host->shards[0], node, skein_now_ns()) != PEER_SILENT;
 }
 

@@ -249,8 +249,7 @@ put_stamp(struct partition_shard *shard, struct attempt *attempt, uint8_t *head,
     return ORDER_STAMP_BYTES + 8;
 }
 
-/* Packs the script texts in @command (replica/texts.h). If the node is not known to accept packed
- * calls, this only sends it an offer and returns false. */
+/* Packs the script texts in @command. **Returns** as texts_pack (replica/texts.h). */
 static bool
 pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes command,
      struct wire_writer *out)
@@ -260,16 +259,7 @@ pack(struct partition_shard *shard, const struct attempt *attempt, struct bytes 
     if (command.count < at + TEXT_BYTES_MIN || attempt->node == shard->node ||
         (attempt->call->op != PARTITION_SUBMIT && at == 0))
         return false;
-    if (mesh_peer(shard, attempt->node)->takes_texts)
-        return texts_pack(&shard->texts, ops, command, at, attempt->texts_form, out);
-    if (texts_measure(ops, bytes_borrow(command.data + at, command.count - at)) > 0) {
-        struct peer_head to = {MESH_OFFER_TEXTS, shard->node, attempt->lane};
-        uint8_t index[2];
-        wire_store(index, shard->index, sizeof index);
-        (void)mesh_send(shard, attempt->node, &to, bytes_borrow(index, sizeof index),
-                        (struct bytes){0}, false);
-    }
-    return false;
+    return texts_pack(&shard->texts, ops, command, at, attempt->texts_form, out);
 }
 
 /* Sends the call to the attempt's node. It does not suspend. */

@@ -108,12 +108,6 @@ take(void *owner, const struct peer_head *head, struct bytes message)
         return;
     if (head->type == MESH_CALL || head->type == MESH_PACKED_CALL) {
         serve_on_call(shard, head, message);
-    } else if (head->type == MESH_OFFER_TEXTS) {
-        struct wire_reader in = wire_reader_of(message.data, message.count);
-        struct peer_head back = {MESH_TAKES_TEXTS, shard->node, wire_get_u16(&in)};
-        (void)mesh_send(shard, head->from, &back, message, (struct bytes){0}, false);
-    } else if (head->type == MESH_TAKES_TEXTS) {
-        mesh_peer(shard, head->from)->takes_texts = true;
     } else if (head->type == MESH_REPLY) {
         call_on_reply(shard, head, message);
     } else if (head->type == MESH_WORKING) {
@@ -134,7 +128,6 @@ on_lost(void *owner, uint32_t node, bool was_dialled)
     call_on_lost(shard, node);
     if (!was_dialled)
         return;
-    mesh_peer(shard, node)->takes_texts = false;
     list_for_each (link, &shard->part_replicas) {
         struct part_replica *part_replica = LIST_ENTRY(link, struct part_replica, link);
         if (part_replica->handler)

@@ -17,8 +17,6 @@ enum mesh_type {
     MESH_YIELD,
     MESH_PIECE, /* a part of a reply that is too long for one message (serve.c) */
     MESH_PACKED_CALL = PEER_TYPE_PLACE + 1, /* a call whose command is packed (replica/texts.h) */
-    MESH_OFFER_TEXTS, /* offers to send MESH_PACKED_CALL; body: u16 the sender's shard */
-    MESH_TAKES_TEXTS, /* accepts MESH_OFFER_TEXTS, and echoes its bytes */
     MESH_TYPE_END
 };
 

@@ -36,7 +36,7 @@ path_of(struct partition_shard *shard, struct mesh_peer *peer)
                               .table = link_peer_table(shard->host->options.link),
                               .tick_ns = shard->part_replica_options.tick_ns,
                               .election_ticks = shard->part_replica_options.election_ticks,
-                              .node = peer->queues[0].target,
+                              .node = peer->diallers[0].node,
                               .send_probe = send_probe,
                               .owner = shard};
 }

@@ -137,7 +137,7 @@ PARTITION_SCENARIO(go_around_failures, {3, .manual = true}, SKEIN_PARTITION_RANG
         "\1", "\1", 1, 1, .level = SKEIN_READ_STALE, .stale_ns = MS_NS};
     EXPECT(skein_partitions_request(t.node, &stale, NULL, 0, in_ms(300)) < 0);
     EXPECT_REFUSED(skein_partitions_move(t.node, t.all[0].id, 4, leader, soon(), t.why), "is down");
-    EXPECT(logged_count("cannot connect to a node") > 0);
+    EXPECT(logged_count("partition \"cannot connect\"") > 0);
     for (uint32_t number = ROOT_COUNT + 1; number <= NODE_COUNT; number++)
         set_running(number, true);
     increment_all();
@@ -803,18 +803,18 @@ PARTITION_SCENARIO(end_outbound_connections, {1, .manual = true}, SKEIN_PARTITIO
 {
     struct partition_shard *shard = partition_api_shard(t.node);
     uint32_t holder = move_away(ROOT_COUNT + 1);
-    const struct mesh_queue *queue = mesh_peer(shard, holder)->queues;
+    const struct peer_dialler *dialler = mesh_peer(shard, holder)->diallers;
     struct partition_call call = call_for(holder, REPLICA_WRITE);
     struct caller caller;
     call.call.level = REPLICA_STALE; /* so that it gets no answer */
     begin_call(&caller, call, 5000);
-    EXPECT(queue->up && !queue->has_failed);
+    EXPECT(dialler->conn.is_up && dialler->failing_since_ns == 0);
     partition_map_node(shard->map, holder)->flags = PARTITION_NODE_GONE;
     list_again(shard);
     (void)mesh_send(shard, holder, &(struct peer_head){MESH_NOTE, shard->node},
                     bytes_borrow("note", 4), (struct bytes){0}, false);
     sleep_ms(5);
-    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !queue->conn.stream);
+    EXPECT(caller.is_done && end_call(&caller, NULL) == -SKEIN_EUNKNOWN && !dialler->conn.stream);
     partition_map_node(shard->map, holder)->flags = 0;
     list_again(shard);
     increment_all();

@@ -7,7 +7,6 @@
 
 #include "tests/scenario/fixture/partitions.h"
 #include "replica/white_box.h"
-#include "core/sched/internal.h"
 #include "sim/world/net/net.h"
 
 #define MIB ((size_t)1 << 20)
@@ -29,13 +28,14 @@ send_zeros(uint32_t number, enum mesh_type type, size_t count, bool ahead)
 /* A queue takes 64 MiB, and an empty one any single message. */
 PARTITION_SCENARIO(fill_a_queue, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
-    const struct mesh_queue *queues = mesh_peer(partition_api_shard(t.node), STRANGER)->queues;
+    const struct peer_dialler *diallers =
+        mesh_peer(partition_api_shard(t.node), STRANGER)->diallers;
     EXPECT(send_zeros(STRANGER, MESH_NOTE, MESH_MESSAGE_BYTES_MAX + 1, false) == -SKEIN_ETOOBIG);
     EXPECT(send_zeros(STRANGER, MESH_NOTE, MESH_MESSAGE_BYTES_MAX, false) == 0);
-    EXPECT(queues[0].running && !queues[1].running);
+    EXPECT(diallers[0].is_running && !diallers[1].is_running);
     sleep_ms(100);
-    EXPECT(send_zeros(STRANGER, MESH_NOTE, 100, true) == 0 && queues[1].running);
-    size_t left = 64 * MIB - queues->messages.waiting.bytes;
+    EXPECT(send_zeros(STRANGER, MESH_NOTE, 100, true) == 0 && diallers[1].is_running);
+    size_t left = 64 * MIB - diallers->conn.queue.waiting.bytes;
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left + 1, false) == -SKEIN_EAGAIN);
     EXPECT(send_zeros(STRANGER, MESH_NOTE, left, false) == 0);
 }
@@ -46,9 +46,7 @@ count_readers(void)
     const struct partition_host *host = partitions_of(1);
     uint32_t count = 0;
     for (unsigned i = 0; i < host->shard_count; i++)
-        list_for_each (link, &host->shards[i]->mesh.fibers.fibers)
-            count +=
-                strcmp(LIST_ENTRY(link, struct skein_fiber, scope_link)->name, "mesh-read") == 0;
+        count += host->shards[i]->mesh.conns.inbound_count;
     return count;
 }
 
@@ -65,16 +63,16 @@ PARTITION_SCENARIO(lose_a_peer, {1, .manual = true}, SKEIN_PARTITION_RANGES)
 {
     uint32_t holder = move_away(ROOT_COUNT + 1);
     partition_on_shard(1, dial_node_4, partitions_of(1));
-    const struct mesh_queue *queue = mesh_peer(partitions_of(1)->shards[1], holder)->queues;
+    const struct peer_dialler *dialler = mesh_peer(partitions_of(1)->shards[1], holder)->diallers;
     sleep_ms(6000);
-    EXPECT(queue->up);
+    EXPECT(dialler->conn.is_up);
     uint32_t reader_count = count_readers();
     t.nodes[holder].wanted = false;
     crash_in(holder, 0, true);
-    for (uint64_t begun_ns = skein_now_ns(); queue->up; sleep_ms(100))
+    for (uint64_t begun_ns = skein_now_ns(); dialler->conn.is_up; sleep_ms(100))
         EXPECT(ms_since(begun_ns) < 15000);
     sleep_ms(1000);
-    EXPECT(queue->running);
+    EXPECT(dialler->is_running);
     sleep_ms(15000);
     EXPECT(count_readers() < reader_count);
 }

@@ -280,7 +280,7 @@ HOST_SCENARIO(talk_quic)
 
 HOST_SCENARIO(bad_options)
 {
-    struct link_tcp_options bad[6], good = options_of(1, PLAIN);
+    struct link_tcp_options bad[3], good = options_of(1, PLAIN);
     struct replica_link *link;
     set_stage(PLAIN);
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
@@ -288,9 +288,6 @@ HOST_SCENARIO(bad_options)
     bad[0].node = 3;
     bad[1].cluster_name = "";
     bad[2].cluster_name = fixture_text(65);
-    bad[3].versions = (struct link_versions){LINK_VERSION_MIN - 1, LINK_VERSION_MAX};
-    bad[4].versions = (struct link_versions){LINK_VERSION_MIN, LINK_VERSION_MAX + 1};
-    bad[5].versions = (struct link_versions){4, 3};
     for (size_t i = 0; i < BASE_COUNT_OF(bad); i++)
         EXPECT_IS(link_tcp_open(&link, &bad[i]), -SKEIN_EINVALID);
     good.cluster_name = fixture_text(64);

@@ -99,7 +99,7 @@ HOST_SCENARIO(connections)
             EXPECT(replica_key_is_set(&conn->key) == has_keys && conn->channel == out->channel);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_KEEPALIVE), 1);
             EXPECT_IS(option_of(conn, SKEIN_SOCKET_USER_TIMEOUT_MS), PEER_DEAD_NS / MS_NS);
-            EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), LINK_TCP_UNSENT_BYTES);
+            EXPECT_IS(option_of(conn, SKEIN_SOCKET_UNSENT_BYTES), PEER_UNSENT_BYTES);
         }
         stop(1);
         stop(2);
@@ -142,17 +142,29 @@ HOST_SCENARIO(few_fibers)
     CALL(1, drop_peer, 2);
     sleep_ns(SOON);
     const uint32_t fiber_count = shard->fiber_count;
-    for (uint32_t left = 0; left < 3; left++) {
-        shard->fiber_count_max = fiber_count + left;
-        EXPECT_IS(CALL(1, set_peer, &peers[1]), -SKEIN_EAGAIN);
-        sleep_ns(SOON);
-        EXPECT(shard->fiber_count == fiber_count && !link_tcp_find(links[1], 2, LINK_PLAIN));
-    }
     shard->fiber_count_max = fiber_count;
+    EXPECT_IS(CALL(1, set_peer, &peers[1]), -SKEIN_EAGAIN);
+    sleep_ns(SOON);
+    EXPECT(shard->fiber_count == fiber_count && !link_tcp_find(links[1], 2, LINK_PLAIN));
     for (int i = 0; i < 3; i++)
         visit();
-    shard->fiber_count_max = plenty;
-    EXPECT(links[1]->inbound_count <= 1 && links[1]->acceptor.live_count <= 1);
+    EXPECT(links[1]->conns.inbound_count == 0 && links[1]->acceptor.live_count == 0);
+
+    /* A connection that gets no writer ends, and is dialled again. */
+    uint8_t frame[LINK_FRAME_HEADER_BYTES + 1] = {[LINK_FRAME_HEADER_BYTES] = LINK_WELCOME};
+    link_frame_header(frame, frame + LINK_FRAME_HEADER_BYTES, 1);
+    int listener = skein_socket_listen(&peers[1].addr, 8);
+    shard->fiber_count_max = fiber_count + 1;
+    EXPECT_IS(CALL(1, set_peer, &peers[1]), 0);
+    for (int has_writer = 0; has_writer < 2; has_writer++) {
+        int handle = skein_socket_accept(listener, NULL, skein_deadline_in(SECOND_NS));
+        EXPECT(handle >= 0 && skein_socket_send(handle, frame, sizeof frame, SKEIN_NEVER) == 0);
+        sleep_ns(SOON);
+        EXPECT_IS(CALL(1, connected, 2), has_writer);
+        shard->fiber_count_max = plenty;
+        skein_close(handle);
+    }
+    skein_close(listener);
     stop(1);
 }
 
@@ -212,19 +224,19 @@ HOST_SCENARIO(crowds)
 {
     int handles[LINK_TCP_INBOUND_MAX + 1];
     start(1, false);
-    links[1]->inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
+    links[1]->conns.inbound_count = LINK_TCP_INBOUND_MAX; /* as if so many had said hello */
     visit();
-    EXPECT(links[1]->stats.refused == 1 && links[1]->acceptor.live_count == 0);
+    EXPECT(links[1]->conns.stats.refused == 1 && links[1]->acceptor.live_count == 0);
     int handle = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
     link_tcp_on_stream(links[1], skein_stream_from_socket(handle)); /* as one of QUIC */
     sleep_ns(SOON);
-    EXPECT_IS(links[1]->stats.refused, 3);
-    links[1]->inbound_count = 0;
+    EXPECT_IS(links[1]->conns.stats.refused, 3);
+    links[1]->conns.inbound_count = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++) {
         handles[i] = skein_socket_connect(&peers[0].addr, SKEIN_NEVER);
         sleep_ns(MS_NS);
     }
-    EXPECT_IS(links[1]->inbound_count, LINK_TCP_INBOUND_MAX);
+    EXPECT_IS(links[1]->conns.inbound_count, LINK_TCP_INBOUND_MAX);
     for (size_t i = 0; i < BASE_COUNT_OF(handles); i++)
         skein_close(handles[i]);
     stop(1);

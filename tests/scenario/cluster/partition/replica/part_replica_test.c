@@ -69,7 +69,7 @@ PARTITION_SCENARIO(hand_back_slowly, {3, .manual = true}, SKEIN_PARTITION_RANGES
         increment_all();
 
     /* Heartbeats have a connection of their own, in case the first is congested. */
-    EXPECT(mesh_peer(shard_of(leader), t.all[0].nodes[1])->queues[1].up);
+    EXPECT(mesh_peer(shard_of(leader), t.all[0].nodes[1])->diallers[1].conn.is_up);
     uint64_t begun_ns = skein_now_ns();
     set_running(leader, false);
     EXPECT(leader_of(id) != 0);

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef PEER_CONN_PREVIOUS_H
-#define PEER_CONN_PREVIOUS_H
+#ifndef PEER_PREVIOUS_HANDSHAKE_H
+#define PEER_PREVIOUS_HANDSHAKE_H
 
-#include "peer/conn/handshake.h"
+#include "base/assert.h"
+#include "base/wire.h"
 
 /*
  * The handshakes of release 0.10.0 for shards and for pings (peer/previous/handshake.c). They take
@@ -10,6 +11,10 @@
  */
 
 struct mesh;
+struct peer_answer;
+struct peer_conn;
+struct peer_dial;
+struct peer_greeting;
 
 /* previous_greeting_decode - as peer_greeting_decode, for the rest of a frame whose magic is
  * followed by the byte @protocol. */
@@ -20,7 +25,12 @@ int previous_send_answer(struct peer_conn *conn, const struct peer_greeting *gre
 
 /* previous_greet - as peer_conn_greet, on a new stream, after that has returned PEER_UNANSWERED. */
 int previous_greet(struct peer_conn *conn, struct peer_dial *dial) SKEIN_MUST_CHECK;
-/* previous_choose_tls - the TLS with which @mesh greets after @failure_count failures in a row. */
-struct skein_tls *previous_choose_tls(struct mesh *mesh, uint32_t failure_count);
+/* previous_connect - the same for @mesh, after @failure_count failures in a row. It opens the new
+ * stream itself. */
+int previous_connect(struct mesh *mesh, struct peer_conn *conn, struct peer_dial *dial,
+                     uint32_t failure_count) SKEIN_MUST_CHECK;
+
+void previous_mesh_open(struct mesh *mesh);
+void previous_mesh_close(struct mesh *mesh);
 
 #endif
