@@ -4,9 +4,11 @@
 while mappings, leaders and the relay come and go.
 
     tests/quic/cluster_test.py SKEIN member|separate|without_udp|two_families
+    RELEASED_SKEIN=PROGRAM tests/quic/cluster_test.py SKEIN upgrade|upgrade_partitions
 """
 import itertools
 import json
+import os
 import pathlib
 import shutil
 import signal
@@ -34,8 +36,9 @@ class BehindNats(Cluster):
     def defaults(self, node):
         return super().defaults(node) | {"--listen": f"0.0.0.0:{self.base + node}"}
 
-    def launch(self, node):
-        self.start(node, *self.node_flags[node], wrap=self.hosts[node].wrap if node in self.hosts else ())
+    def launch(self, node, skein=None):
+        self.start(node, *self.node_flags[node], program=[skein or self.skein, "serve"],
+                   wrap=self.hosts[node].wrap if node in self.hosts else ())
 
     def status(self):
         return json.loads(self.run("status", "--json", "--connect", self.address(), check=False).stdout)
@@ -255,6 +258,41 @@ def two_families():
         c.set_keys(1, {"key": "value"})
 
 
+def upgrade(*flags):
+    """A cluster of the last release is upgraded node by node, and a node goes back meanwhile.
+
+    Node 1 is public and is the relay. Node 3's NAT is symmetric, so it reaches node 2 only through node 1.
+    """
+    old, relayed = os.environ["RELEASED_SKEIN"], (2, 3)
+    hosts = {n: Host(n, Router(n, symmetric=n == 3)) for n in (2, 3)}
+    with BehindNats(hosts, *(flags or ["--shards", 1]), count=3) as c:
+        peers = ",".join([c.peers(1), *(f"{n}={c.key(n)}" for n in hosts)])
+        for node in c.founders():
+            c.node_flags[node] = ["--peers", peers, "--relay", c.peer(1)]
+            c.launch(node, old)
+        c.await_serving(*c.founders())
+        c.await_paths(relayed)
+        with Writer(c, c.founders()) as writer:
+            for step, (node, skein) in enumerate([(3, c.skein), (3, old), (2, c.skein), (1, c.skein), (3, c.skein)]):
+                c.stop(node)
+                c.launch(node, skein)
+                c.await_serving(*c.founders())
+                c.lead(node)
+                for through in c.founders():  # these keys lie in all partitions
+                    values = {f"key-{i}": f"{step} {through}" for i in range(24)}
+                    c.set_keys(through, values)
+                    c.check_keys(through % 3 + 1, values)
+                writer.await_more()
+        c.await_paths(relayed)
+        for node in c.founders():
+            writer.check(node)
+            assert "not a handshake" not in c.log(node), f"node {node} has not understood a handshake"
+
+
+def upgrade_partitions():
+    upgrade("--shards", 2, "--partitions", 4)
+
+
 if __name__ == "__main__":
     enter_namespaces()
     need("nft", "nsenter")
@@ -263,4 +301,4 @@ if __name__ == "__main__":
         Router(99).flush()
     except AssertionError as error:
         skip(f"needs a kernel that gives namespaces veth, bridges and NAT: {error}")
-    run_cases([member, separate, without_udp, two_families], sys.argv[2:3] or ["member"])
+    run_cases([member, separate, without_udp, two_families, upgrade, upgrade_partitions], sys.argv[2:3] or ["member"])

@@ -35,3 +35,8 @@ foreach case : ['without_udp', 'two_families']
   test('quic/cluster_' + case, find_program('cluster_test.py'), args: [skein_exe, case],
     suite: ['program', case == 'without_udp' ? 'long' : 'full'], timeout: 600)
 endforeach
+foreach case : ['upgrade', 'upgrade_partitions']
+  test('quic/cluster_' + case, find_program('../compat/run.sh'), depends: skein_exe,
+    args: [meson.project_build_root(), 'with', '0.10.0', files('cluster_test.py'),
+      skein_exe.full_path(), case], suite: ['program', 'full', 'unsanitized'], timeout: 900)
+endforeach
