@@ -11,8 +11,8 @@ extern "C" {
 
 /*
  * Optional features of a state machine of skein/replica.h, beyond its six callbacks: state on disk,
- * timers in log time, and a way to fail. Pass the extras to skein_node_main_with,
- * skein_node_open_with or skein_replica_open_with.
+ * timers in log time, and a way to fail. A node takes them as `extras` in skein_node_options, and a
+ * bare replica through skein_replica_open_with.
  *
  *     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
  *     extras.open_durable = open_database;
