@@ -22,7 +22,7 @@ KEY_COUNT = 10
 
 class Service(Cluster):
     def __init__(self):
-        super().__init__(SKEIN, 1, "--shards", 2)
+        super().__init__(SKEIN, 1, "--shards", 2, "--store", "lmdb")
 
     def server(self):
         return [PROGRAM]
