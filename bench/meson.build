@@ -28,6 +28,7 @@ executable('bench_store', 'store.c', include_directories: inc,
 executable('bench_counters', 'counters.c', dependencies: node, build_by_default: false)
 executable('bench_holds', 'typed/holds.c', dependencies: node, build_by_default: false)
 executable('bench_outbox', 'outbox.c', dependencies: node, build_by_default: false)
+executable('bench_sales', 'typed/sales.c', dependencies: node, build_by_default: false)
 executable('bench_tokens', 'tokens.c', dependencies: node, build_by_default: false)
 if have_cluster and jansson.found() and add_languages('cpp', native: false, required: false)
   executable('bench_jobs', '../examples/jobs/jobs.cc', dependencies: node,
