@@ -10,7 +10,7 @@ node_lib = static_library('skein_node', 'api.c', 'backup.c', 'checks.c', 'discov
   'machine.c', 'names.c', 'node.c', 'process.c', 'replay.c', 'replicas.c', 'runtime.c', 'monitoring/scrape.c',
   'local.c', 'monitoring/log_output.c', 'owner.c', 'service.c', 'settings.c', 'monitoring/telemetry.c',
   'copy.c', 'credentials.c', 'departure.c', 'feed.c', 'files.c', 'monitoring/latency.c', 'loading.c', 'put_back.c',
-  'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
+  'binding/attempts.c', 'binding/execute.c', 'binding/gateway.c', 'binding/history.c', 'binding/log.c', 'binding/machine.c',
   token_sources, 'typed/adoption.c', 'typed/call.c',
   'typed/feed.c', 'typed/keys.c', 'typed/machine.c', 'typed/message.c', 'typed/schema.c', 'typed/step.c',
   'cluster/cluster.c', 'cluster/manage.c', 'cluster/protocols.c', 'cluster/view.c',

@@ -290,14 +290,25 @@ a_missing_callback_is_named(void **state)
     assert_true(WIFEXITED(status) && WEXITSTATUS(status) == 1);
 }
 
+/* The Rust crate's tests send messages, and carry out their attempts. */
+static void
+only_a_command_sends_a_message(void **state)
+{
+    const struct skein_partition_request command = {.command = "a", .command_bytes = 1};
+    assert_int_equal(skein_binding_send(&command, 1, &(struct skein_outbox_message){0}),
+                     -SKEIN_EINVALID);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_client, close_client)
 
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {
-        TEST(a_missing_callback_is_named), TEST(replicas_that_differ_fail_the_run),
-        TEST(an_unreadable_value_fails_the_run), TEST(writes_survive_crashes),
-        TEST(a_thread_writes_and_then_stops_the_node)};
+    const struct CMUnitTest tests[] = {TEST(a_missing_callback_is_named),
+                                       TEST(only_a_command_sends_a_message),
+                                       TEST(replicas_that_differ_fail_the_run),
+                                       TEST(an_unreadable_value_fails_the_run),
+                                       TEST(writes_survive_crashes),
+                                       TEST(a_thread_writes_and_then_stops_the_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,9 +2,11 @@
 #ifndef SKEIN_UNSTABLE_BINDING_H
 #define SKEIN_UNSTABLE_BINDING_H
 
+#include "skein/handler.h"
 #include "skein/list.h"
 #include "skein/log.h"
 #include "skein/node_cluster.h"
+#include "skein/outbox.h"
 #include "skein/shard.h"
 #include "skein/sim.h"
 
@@ -30,6 +32,7 @@ extern "C" {
  */
 
 #define SKEIN_BINDING_STACK_BYTES (8u << 20)
+#define SKEIN_BINDING_HANDLER_COUNT_MAX 64
 
 /* Runs a command or a query on @state, which is a value or a struct skein_table. */
 typedef void skein_binding_run_fn(void *state, const struct skein_command *command,
@@ -106,17 +109,25 @@ struct skein_binding_extras {
     uint16_t feed_edition;
     const char *feed_rows;
     uint64_t feed_bytes;
+    uint16_t outbox_edition;
+    /* As in skein/node.h, but without `run` and `arg`: see SKEIN_GATEWAY_ATTEMPT_TAKE. */
+    const struct skein_handler *handlers;
 };
 
-#define SKEIN_BINDING_EXTRAS_INIT                               \
-    {                                                           \
-        NULL, NULL, NULL, NULL, NULL, 0, 0, 0, NULL, 0, NULL, 0 \
+#define SKEIN_BINDING_EXTRAS_INIT                                        \
+    {                                                                    \
+        NULL, NULL, NULL, NULL, NULL, 0, 0, 0, NULL, 0, NULL, 0, 0, NULL \
     }
 
 /* skein_binding_report_unreadable - in a callback that has stored a value in its table, report that
  * the value does not decode. The node logs @why, at most once a minute on each shard, and lists the
  * problem unreadable_value. A simulation fails. */
 void skein_binding_report_unreadable(const char *why);
+
+/* skein_binding_send - skein_outbox_send, with the `command` and the `key` of @command as the
+ * `data` of @how. **Returns** the same; -SKEIN_EFORMAT also while @edition is not in force. */
+int skein_binding_send(const struct skein_partition_request *command, uint16_t edition,
+                       const struct skein_outbox_message *how) SKEIN_MUST_CHECK;
 
 /* Takes a log line without its time and newline. Returns false to leave it to the usual output. */
 typedef bool skein_binding_log_fn(enum skein_log_level level, const char *module, const char *text);
@@ -182,7 +193,16 @@ enum skein_gateway_kind {
      * cursor. */
     SKEIN_GATEWAY_FEED,
     /* skein_feed_wait. The key has the cursor. */
-    SKEIN_GATEWAY_FEED_WAIT
+    SKEIN_GATEWAY_FEED_WAIT,
+    /* Waits for an attempt of the handler that the command names, for a second at most. The reply
+     * is empty, or has the attempt's number, and for each message its `sent_ms`, its `attempt`, and
+     * its `id` and `data` after their lengths. All numbers are little-endian uint64_t. */
+    SKEIN_GATEWAY_ATTEMPT_TAKE,
+    /* These end the attempt `number`, or give -SKEIN_ESTALE if it was given up. The first has the
+     * result, if any, as a write has its command. The second has the positive error code of
+     * skein_handler_fn as its `sequence`, and the reason as its command. */
+    SKEIN_GATEWAY_ATTEMPT_SUCCEED,
+    SKEIN_GATEWAY_ATTEMPT_FAIL
 };
 
 /* The caller owns a call and its bytes, and must not change them until `done`. */

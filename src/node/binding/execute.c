@@ -7,6 +7,7 @@
 
 #include "cluster/partition/node.h"
 #include "core/trace/trace.h"
+#include "node/binding/attempts.h"
 #include "node/binding/gateway.h"
 #include "node/binding/machine.h"
 #include "node/service.h"
@@ -144,9 +145,9 @@ run_request(struct skein_node *node, const struct skein_gateway_call *call,
     return rc;
 }
 
+/* Passes on a command that is written later, in the form that every node understands. */
 static int
-write_in_transaction(struct skein_node *node, const struct skein_gateway_call *call,
-                     struct bytes *out_reply)
+hand_over(struct skein_node *node, const struct skein_gateway_call *call, struct bytes *out_reply)
 {
     struct skein_gateway_call step = *call;
     struct wire_writer form = {0};
@@ -155,9 +156,24 @@ write_in_transaction(struct skein_node *node, const struct skein_gateway_call *c
         step.request.command = form.data;
         step.request.command_bytes = form.count;
     }
-    if (rc == 0)
+    if (rc == 0 && call->kind == SKEIN_GATEWAY_ATTEMPT_SUCCEED)
+        rc = binding_attempt_end(node, &step);
+    else if (rc == 0)
         rc = binding_transaction_step(node, &step, out_reply);
     wire_writer_deinit(&form);
+    return rc;
+}
+
+static int
+run_attempt_call(struct skein_node *node, const struct skein_gateway_call *call,
+                 struct wire_writer *scratch, struct bytes *out_reply)
+{
+    if (call->kind == SKEIN_GATEWAY_ATTEMPT_SUCCEED && call->request.command_bytes > 0)
+        return hand_over(node, call, out_reply);
+    if (call->kind != SKEIN_GATEWAY_ATTEMPT_TAKE)
+        return binding_attempt_end(node, call);
+    int rc = binding_attempt_take(node, call, scratch);
+    *out_reply = bytes_borrow(scratch->data, scratch->count);
     return rc;
 }
 
@@ -479,7 +495,11 @@ binding_execute(void *owner, const struct skein_gateway_call *call, struct wire_
     case SKEIN_GATEWAY_TRANSACTION_END:
         return binding_transaction_step(node, call, out_reply);
     case SKEIN_GATEWAY_TRANSACTION_WRITE:
-        return write_in_transaction(node, call, out_reply);
+        return hand_over(node, call, out_reply);
+    case SKEIN_GATEWAY_ATTEMPT_TAKE:
+    case SKEIN_GATEWAY_ATTEMPT_SUCCEED:
+    case SKEIN_GATEWAY_ATTEMPT_FAIL:
+        return run_attempt_call(node, call, scratch, out_reply);
     case SKEIN_GATEWAY_TRANSACTION_BEGIN:
         rc = binding_transaction_begin(node, call, &number);
         break;

@@ -131,7 +131,8 @@ carry_out(struct gateway *gateway, struct skein_gateway_call *call, struct wire_
 {
     bool waits = call->kind == SKEIN_GATEWAY_WAIT || call->kind == SKEIN_GATEWAY_WATCH ||
                  call->kind == SKEIN_GATEWAY_VIEW || call->kind == SKEIN_GATEWAY_EVENTS ||
-                 call->kind == SKEIN_GATEWAY_FEED || call->kind == SKEIN_GATEWAY_FEED_WAIT;
+                 call->kind == SKEIN_GATEWAY_FEED || call->kind == SKEIN_GATEWAY_FEED_WAIT ||
+                 call->kind == SKEIN_GATEWAY_ATTEMPT_TAKE;
     struct bytes reply = {0};
     int status = -SKEIN_EBUSY;
     list_remove(&call->link);

@@ -614,6 +614,9 @@ binding_objection(const struct skein_binding_machine *machine,
         return "a machine with on_timer needs the callback next_timer_ms";
     if (!extras)
         return NULL;
+    for (size_t count = 0; extras->handlers && extras->handlers[count].name; count++)
+        if (count == SKEIN_BINDING_HANDLER_COUNT_MAX)
+            return "a machine has at most 64 handlers";
     if (extras->transaction_edition &&
         (!machine->routing_key || extras->transaction_edition > UINT16_MAX))
         return "transaction_edition needs a routing_key, and is at most the machine's edition";
@@ -643,6 +646,7 @@ binding_init(struct binding *binding, const struct skein_binding_machine *machin
     binding->extras.feed_edition = binding->own.feed_edition;
     binding->extras.feed_rows = binding->own.feed_rows;
     binding->extras.feed_bytes = binding->own.feed_bytes;
+    binding->extras.outbox_edition = binding->own.outbox_edition;
     if (machine->next_timer_ms) {
         binding->extras.next_timer_ms = next_timer_ms;
         binding->extras.timer_command = &timer_command;

@@ -10,6 +10,7 @@
 #include "core/fiber/fiber.h"
 #include "core/sched/sanitizer.h"
 #include "core/sched/watchdog.h"
+#include "node/binding/attempts.h"
 #include "node/binding/gateway.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
@@ -25,6 +26,7 @@ static const int node_signals[] = {SIGTERM, SIGINT, SIGHUP};
 struct running {
     const struct skein_binding_program *program;
     struct binding binding;
+    struct binding_attempts attempts;
     struct skein_node *node;
     struct gateway_ops ops;
     struct gateway *gateway;
@@ -130,6 +132,7 @@ options_of(struct running *running)
     const struct skein_binding_program *program = running->program;
     struct skein_node_options options = binding_options(&running->binding, 0);
     options.arg = running;
+    options.handlers = binding_attempts_init(&running->attempts, running->binding.own.handlers);
     options.authenticates = program->authenticates;
     options.start = start;
     options.stop = stop;

@@ -8,6 +8,7 @@
 #include "base/usage.h"
 #include "cluster/admin/resources.h"
 #include "core/fiber/fiber.h"
+#include "node/binding/attempts.h"
 #include "node/binding/log.h"
 #include "node/binding/machine.h"
 #include "node/binding/sim_link.h"
@@ -90,6 +91,7 @@ struct port {
     uint32_t number;
     struct run *run;
     struct binding *binding;
+    struct binding_attempts attempts;
 };
 
 static struct binding *
@@ -109,10 +111,12 @@ execute_in_upgrade(void *node, const struct skein_gateway_call *call, struct wir
     const struct port *port = ((struct skein_node *)node)->options.arg;
     const struct run *run = port->run;
     const struct bytes given = bytes_borrow(call->request.command, call->request.command_bytes);
-    bool is_write =
-        call->kind == SKEIN_GATEWAY_WRITE || call->kind == SKEIN_GATEWAY_TRANSACTION_WRITE;
+    bool is_write = call->kind == SKEIN_GATEWAY_WRITE ||
+                    call->kind == SKEIN_GATEWAY_TRANSACTION_WRITE ||
+                    call->kind == SKEIN_GATEWAY_ATTEMPT_SUCCEED;
     if (run->fleet.has_only_new || given.count == 0 || call->kind == SKEIN_GATEWAY_FEED ||
-        call->kind == SKEIN_GATEWAY_TRANSACTION_END || (is_write && port->binding != &run->old))
+        call->kind == SKEIN_GATEWAY_TRANSACTION_END || call->kind == SKEIN_GATEWAY_ATTEMPT_TAKE ||
+        call->kind == SKEIN_GATEWAY_ATTEMPT_FAIL || (is_write && port->binding != &run->old))
         return binding_node_ops.execute(node, call, scratch, out_reply);
     enum skein_binding_type type = is_write ? SKEIN_BINDING_COMMAND : SKEIN_BINDING_QUERY;
     struct skein_gateway_call old = *call;
@@ -159,6 +163,7 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
     struct port port = {.number = number, .run = run, .binding = binding};
     struct skein_node_options options = binding_options(binding, number);
     options.arg = &port;
+    options.handlers = binding_attempts_init(&port.attempts, binding->own.handlers);
     options.start = start;
     options.stop = stop;
     int rc = fleet_run_node(&run->fleet, number, &options, &binding->extras, why);

@@ -10,6 +10,7 @@
 //! | make it a program | [`run`] |
 //! | write, read and wait for changes | [`Node`], and [`Error`] for what became of a write |
 //! | follow every change from a cursor | [`Service::FEED_EDITION`] and [`Node::follow`] |
+//! | act on another key, later, or outside the service | [`Outbox`] and [`Node::attempt`] |
 //! | follow the leader, the members and events | [`Node::views`] and [`Node::events`] |
 //! | invite nodes, manage the cluster and check roles | [`Node::invite`], [`Node::manage`] and [`Node::token_role`] |
 //! | work while offline | [`Node::read_local`] and [`Node::link`] |
@@ -93,6 +94,7 @@ mod log;
 mod machine;
 mod manage;
 mod node;
+mod outbox;
 mod program;
 pub mod rules;
 mod scratch;
@@ -110,6 +112,7 @@ pub use gateway::Call;
 pub use key::{Key, Lookup, WriteKey};
 pub use manage::{Freshness, Link, Role};
 pub use node::{Level, Node, Session, Status, Stopping, Watch};
+pub use outbox::{Attempt, Delivery, Handler, Message, Outbox};
 pub use program::{LocalNode, Program, run};
 pub use service::{Context, FromValue, Merge, Routing, Service, State};
 pub use table::{Iter, Migration, Refused, Table};

@@ -30,6 +30,7 @@ pub(crate) struct Machine {
     pub(crate) raw: sys::skein_binding_machine,
     pub(crate) extras: sys::skein_binding_extras,
     _name: CString,
+    _handlers: Vec<sys::skein_handler>,
     #[cfg_attr(
         not(feature = "sim"),
         expect(dead_code, reason = "`extras` points to it")
@@ -70,9 +71,12 @@ impl Machine {
             raw.routing_key = Some(routing_key::<S>);
         }
         let description = versions::describe::<S>();
+        let mut handlers: Vec<_> = S::HANDLERS.iter().map(crate::Handler::raw).collect();
+        handlers.push(sys::skein_handler::default());
         Self {
             raw,
-            extras: versions::extras::<S>(&description),
+            extras: versions::extras::<S>(&description, &handlers),
+            _handlers: handlers,
             _name: name,
             description,
         }

@@ -292,6 +292,15 @@ impl<S: Service> Node<S> {
     ) -> Call<T> {
         let mut raw = self.call(kind);
         raw.number = number;
+        self.submit(raw, request, decode)
+    }
+
+    pub(crate) fn submit<T>(
+        &self,
+        raw: sys::skein_gateway_call,
+        request: Request,
+        decode: fn(&[u8]) -> Result<T, Error>,
+    ) -> Call<T> {
         Call::new(&self.gateway, raw, Ok(request), decode)
     }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::key::{self, Key};
-use crate::{Migration, Table, encoding};
+use crate::{Handler, Migration, Table, encoding};
 
 /// A replicated state machine.
 ///
@@ -47,6 +47,14 @@ pub trait Service: Sized + 'static {
 
     /// How many bytes of records each partition retains, up to 64 MiB. 0 selects 4 MiB.
     const FEED_BYTES: u64 = 0;
+
+    /// The first [`EDITION`](Self::EDITION) that [sends messages](crate::Outbox), or 0 for none. The
+    /// state must be a [`Table`]. A new program gives 1. A version that adds messages raises its
+    /// edition and gives that. Later versions must keep it as it is.
+    const OUTBOX_EDITION: u16 = 0;
+
+    /// The [`HANDLER`](crate::Message::HANDLER) of each type of message that goes to the outside.
+    const HANDLERS: &[Handler] = &[];
 
     /// For a state that was a value and is now a [`Table`]: fills the empty table from the value's
     /// bytes, which [`encoding::decode`] reads. It runs when a node loads a backup or a checkpoint

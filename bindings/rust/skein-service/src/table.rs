@@ -43,6 +43,9 @@ pub enum Refused {
     /// A record was [emitted](crate::Context::emit) in a query, or without a
     /// [`FEED_EDITION`](crate::Service::FEED_EDITION).
     NoFeed,
+    /// A message was [sent](crate::Outbox) in a query, before its edition, without a sender that it
+    /// needs, or with a name but no due time.
+    NotSent,
 }
 
 impl<K, V> Table<K, V> {
@@ -335,6 +338,7 @@ impl fmt::Display for Refused {
             Self::NotEncodable => "the value cannot be encoded",
             Self::OtherPartition => "the entry has another routing key than the command",
             Self::NoFeed => "only a command of a service with a feed can emit",
+            Self::NotSent => "the message cannot be sent here, or not in this edition",
         })
     }
 }
@@ -356,6 +360,7 @@ impl<'de> Deserialize<'de> for Refused {
             Self::NotEncodable,
             Self::OtherPartition,
             Self::NoFeed,
+            Self::NotSent,
         ];
         let known = all.into_iter().find(|one| format!("{one:?}") == name);
         known.ok_or_else(|| D::Error::custom(format_args!("unknown refusal {name:?}")))

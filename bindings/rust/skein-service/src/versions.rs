@@ -41,8 +41,11 @@ pub(crate) fn describe<S: Service>() -> Vec<u8> {
     description
 }
 
-/// The result points to `description`.
-pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extras {
+/// The result points to `description` and `handlers`, which end with a zeroed row.
+pub(crate) fn extras<S: Service>(
+    description: &[u8],
+    handlers: &[sys::skein_handler],
+) -> sys::skein_binding_extras {
     sys::skein_binding_extras {
         migrate: Some(migrate::<S>),
         convert: S::FROM_VALUE.is_some().then_some(convert::<S>),
@@ -60,6 +63,8 @@ pub(crate) fn extras<S: Service>(description: &[u8]) -> sys::skein_binding_extra
             std::ptr::null()
         },
         feed_bytes: S::FEED_BYTES,
+        outbox_edition: S::OUTBOX_EDITION,
+        handlers: handlers.as_ptr(),
     }
 }
 

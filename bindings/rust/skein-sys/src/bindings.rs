@@ -226,6 +226,57 @@ extern "C" {
 extern "C" {
     pub fn skein_table_cursor_close(cursor: *mut skein_table_cursor);
 }
+#[repr(C)]
+pub struct skein_delivery {
+    pub id: *const ::core::ffi::c_char,
+    pub key: skein_bytes,
+    pub data: skein_bytes,
+    pub sent_ms: u64,
+    pub attempt: u32,
+    pub result: *mut skein_reply,
+    pub result_edition: *mut u16,
+    pub reserved: [u64; 4usize],
+}
+impl Default for skein_delivery {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+pub type skein_handler_fn = ::core::option::Option<
+    unsafe extern "C" fn(
+        arg: *mut ::core::ffi::c_void,
+        messages: *const skein_delivery,
+        count: usize,
+        out_why: *mut ::core::ffi::c_char,
+        deadline_ns: u64,
+    ) -> ::core::ffi::c_int,
+>;
+#[repr(C)]
+pub struct skein_handler {
+    pub name: *const ::core::ffi::c_char,
+    pub run: skein_handler_fn,
+    pub arg: *mut ::core::ffi::c_void,
+    pub concurrency: u32,
+    pub batch_count: u32,
+    pub attempt_count_max: u32,
+    pub timeout_ns: u64,
+    pub backoff_ns: u64,
+    pub backoff_ns_max: u64,
+    pub reserved: [u64; 4usize],
+}
+impl Default for skein_handler {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
 pub const SKEIN_LOG_DEBUG: skein_log_level = 0;
 pub const SKEIN_LOG_INFO: skein_log_level = 1;
 pub const SKEIN_LOG_WARN: skein_log_level = 2;
@@ -284,6 +335,9 @@ extern "C" {
         field: *mut ::core::ffi::c_void,
         out_why: *mut ::core::ffi::c_char,
     ) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_command_undo() -> ::core::ffi::c_int;
 }
 extern "C" {
     pub fn skein_command_edition() -> u16;
@@ -362,6 +416,31 @@ pub const SKEIN_NODE_LINK_DOWN: skein_node_link = 0;
 pub const SKEIN_NODE_LINK_DIRECT: skein_node_link = 1;
 pub const SKEIN_NODE_LINK_RELAYED: skein_node_link = 2;
 pub type skein_node_link = ::core::ffi::c_uint;
+#[repr(C)]
+pub struct skein_outbox_message {
+    pub data: skein_bytes,
+    pub handler: *const ::core::ffi::c_char,
+    pub from: skein_bytes,
+    pub due_ms: u64,
+    pub name: skein_bytes,
+    pub idempotency_key: skein_bytes,
+    pub reserved: [u64; 4usize],
+}
+impl Default for skein_outbox_message {
+    fn default() -> Self {
+        let mut s = ::core::mem::MaybeUninit::<Self>::uninit();
+        unsafe {
+            ::core::ptr::write_bytes(s.as_mut_ptr(), 0, 1);
+            s.assume_init()
+        }
+    }
+}
+extern "C" {
+    pub fn skein_outbox_send(message: *const skein_outbox_message) -> ::core::ffi::c_int;
+}
+extern "C" {
+    pub fn skein_outbox_cancel(from: skein_bytes, name: skein_bytes) -> ::core::ffi::c_int;
+}
 #[repr(C)]
 pub struct skein_sim_rates {
     pub loss: u32,
@@ -609,6 +688,8 @@ pub struct skein_binding_extras {
     pub feed_edition: u16,
     pub feed_rows: *const ::core::ffi::c_char,
     pub feed_bytes: u64,
+    pub outbox_edition: u16,
+    pub handlers: *const skein_handler,
 }
 impl Default for skein_binding_extras {
     fn default() -> Self {
@@ -621,6 +702,13 @@ impl Default for skein_binding_extras {
 }
 extern "C" {
     pub fn skein_binding_report_unreadable(why: *const ::core::ffi::c_char);
+}
+extern "C" {
+    pub fn skein_binding_send(
+        command: *const skein_partition_request,
+        edition: u16,
+        how: *const skein_outbox_message,
+    ) -> ::core::ffi::c_int;
 }
 pub type skein_binding_log_fn = ::core::option::Option<
     unsafe extern "C" fn(
@@ -664,6 +752,9 @@ pub const SKEIN_GATEWAY_TRANSACTION_WRITE: skein_gateway_kind = 17;
 pub const SKEIN_GATEWAY_TRANSACTION_END: skein_gateway_kind = 18;
 pub const SKEIN_GATEWAY_FEED: skein_gateway_kind = 19;
 pub const SKEIN_GATEWAY_FEED_WAIT: skein_gateway_kind = 20;
+pub const SKEIN_GATEWAY_ATTEMPT_TAKE: skein_gateway_kind = 21;
+pub const SKEIN_GATEWAY_ATTEMPT_SUCCEED: skein_gateway_kind = 22;
+pub const SKEIN_GATEWAY_ATTEMPT_FAIL: skein_gateway_kind = 23;
 pub type skein_gateway_kind = ::core::ffi::c_uint;
 #[repr(C)]
 pub struct skein_gateway_call {

@@ -9,6 +9,7 @@ mod determinism;
 mod encoding;
 mod faults;
 mod feeds;
+mod outbox;
 mod services;
 mod soundness;
 mod tables;
