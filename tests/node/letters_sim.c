@@ -25,13 +25,19 @@
 
 #define NODE_COUNT 3u
 #define KEY_COUNT 8u
+/* Heartbeats and QUIC would take much of the processor's time. */
+#define FLAGS                                                                \
+    "--peer-transport=tls --preset=testing --tick-ms=60 --election-ticks=5 " \
+    "--keep-log-bytes=1 --checkpoint-interval-ms=3000 --segment-bytes=256K"
 
 static struct world {
     struct skein_sim *sim;
     bool has_transactions, has_partitions, restores_moment;
     uint16_t editions[NODE_COUNT + 1];
     bool is_writing, has_drained;
+    unsigned rush_count; /* so many writes follow without a rest, so that messages are under way */
     enum { PAST_NONE, PAST_WANTED, PAST_SAVED, PAST_RESTORED } past;
+    uint64_t moment_ms;
     bool uses_past;
 } world;
 
@@ -58,7 +64,7 @@ draw_letter(void)
         letter.action = REFUSE;
     letter.key = (char)('A' + draw(KEY_COUNT));
     letter.other = (char)('A' + draw(KEY_COUNT));
-    letter.number = 1 + draw(3000);
+    letter.number = 1 + draw(2000);
     return letter;
 }
 
@@ -73,7 +79,8 @@ write_two(struct skein_transaction *transaction, void *letters)
 static void
 write_some(void *node)
 {
-    while (rest(80) && world.is_writing) {
+    while (rest(world.rush_count > 0 ? 1 : 150) && world.is_writing) {
+        world.rush_count -= world.rush_count > 0;
         struct letter letters[2];
         letters[0] = draw_letter();
         letters[1] = draw_letter();
@@ -94,7 +101,8 @@ static int
 handle(void *arg, const struct skein_delivery *messages, size_t count,
        char out_why[SKEIN_WHY_BYTES_MAX], uint64_t deadline_ns)
 {
-    if (!rest(100) || (!skein_sim_calm(world.sim) && draw(4) == 0))
+    bool is_down = skein_now_ns() / SKEIN_SECOND % 4 != 0 || draw(4) == 0;
+    if (!rest(100) || (is_down && !skein_sim_calm(world.sim)))
         return -SKEIN_EAGAIN;
     return return_letters(messages, count);
 }
@@ -159,13 +167,19 @@ save_past(void *arg)
     struct keeper_source source = {{ask_keeper}, arg};
     struct history_fetched fetched;
     struct replay_report report;
-    char why[512];
-    while (rest(300) && world.past < PAST_SAVED) {
-        const struct moment moment = {MOMENT_TIME, skein_wall_ns() / SKEIN_MS - draw(4000)};
-        if (world.past == PAST_WANTED &&
-            history_fetch_moment(&source.base, &moment, false, "piece", &fetched, why) == 0 &&
+    char why[512] = "";
+    /* Wrong clocks and an upgrade rule some moments out. */
+    for (unsigned attempt = 0; rest(300) && world.past < PAST_SAVED;) {
+        if (world.past != PAST_WANTED)
+            continue;
+        const struct moment moment = {MOMENT_TIME, world.moment_ms + 1000ull * attempt};
+        if (history_fetch_moment(&source.base, &moment, false, "piece", &fetched, why) == 0 &&
             node_replay(&source.node->machine, "piece", &moment, false, "past", &report, why) == 0)
             world.past = PAST_SAVED;
+        else if (++attempt == 20)
+            skein_sim_fail(world.sim, "no moment can be restored: %s", why);
+        else if (skein_sleep(skein_deadline_in(2 * SKEIN_SECOND)) < 0)
+            return;
     }
 }
 
@@ -218,11 +232,8 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
     struct skein_machine_extras extras = SKEIN_MACHINE_EXTRAS_INIT;
     struct skein_node_options options = {&machine, .key_of = second_byte, .extras = &extras,
                                          .transaction_edition = world.has_transactions};
-    char flags[][32] = {
-        "--preset=testing", "--keep-log-bytes=1",     "--checkpoint-interval-ms=2000",
-        "--data=old",       "--history-disk-bytes=0", "--replicas=2",
-        "--partitions=2"};
-    char *argv[] = {flags[0], flags[1], flags[2], flags[3], flags[4], flags[5], flags[6]};
+    char line[400], *argv[16], *after = NULL;
+    int argc = 0;
     char why[SKEIN_WHY_BYTES_MAX];
     struct skein_node *node;
     world.sim = sim;
@@ -231,13 +242,14 @@ run_node(struct skein_sim *sim, uint32_t number, void *arg)
         extras.outbox_edition = letters_outbox_edition;
         options.handlers = handlers;
     }
-    if (world.restores_moment)
-        strcpy(flags[4], "--history-disk-bytes=256M");
-    if (world.uses_past)
-        strcpy(flags[3], "--data=new");
+    snprintf(line, sizeof line, FLAGS " --data=%s --history-disk-bytes=%s %s",
+             world.uses_past ? "new" : "old", world.restores_moment ? "64M" : "0",
+             world.has_partitions ? "--partitions=2 --replicas=2" : "");
+    for (char *flag = strtok_r(line, " ", &after); flag; flag = strtok_r(NULL, " ", &after))
+        argv[argc++] = flag;
     if (world.uses_past && world.past == PAST_SAVED)
         restore_past();
-    int rc = skein_node_open(&node, &options, world.has_partitions ? 7 : 5, argv, why);
+    int rc = skein_node_open(&node, &options, argc, argv, why);
     if (rc == -SKEIN_EINVALID)
         skein_sim_fail(sim, "%s", why);
     return rc < 0 ? rc : serve(node, number);
@@ -268,11 +280,20 @@ move_replicas(struct skein_sim *sim)
     }
 }
 
+static int
+restore_backup(struct skein_sim *sim)
+{
+    world.rush_count = 150;
+    int rc = rest(50) ? skein_sim_backup(sim) : -SKEIN_ECANCELED;
+    return rc == 0 && rest(1000) ? skein_sim_restore(sim) : -SKEIN_ECANCELED;
+}
+
 static void
 go_back_in_time(struct skein_sim *sim)
 {
     while (!skein_sim_calm(sim) && rest(500))
         continue;
+    world.moment_ms = skein_wall_ns() / SKEIN_MS - draw(3000);
     for (world.past = PAST_WANTED; world.past == PAST_WANTED && rest(100);)
         continue;
     for (uint32_t node = 1; node <= NODE_COUNT; node++)
@@ -297,17 +318,23 @@ operate(struct skein_sim *sim, void *arg)
     (void)rest(3000);
     if (world.restores_moment)
         go_back_in_time(sim);
-    else if (skein_sim_backup(sim) < 0 || !rest(1000) || skein_sim_restore(sim) < 0)
+    else if (restore_backup(sim) < 0)
         return 1;
-    while (rest(2000) && !skein_sim_calm(sim))
+    while (rest(1000) && !skein_sim_calm(sim))
         continue;
     if (skein_sim_manage(sim, "get-cluster", NULL, NULL) < 0 ||
-        skein_sleep(skein_deadline_in(2 * SKEIN_SECOND)) < 0)
+        skein_sleep(skein_deadline_in(SKEIN_SECOND)) < 0)
         return 1;
     world.is_writing = false;
     while (!world.has_drained && rest(200))
         continue;
     return 0;
+}
+
+static void
+prepare(struct skein_sim_options *options)
+{
+    options->shard_count = options->seed % 3 == 0 ? 2 : 1;
 }
 
 static int
@@ -335,12 +362,12 @@ main(int argc, char **argv)
     }
 #endif
     setup.cluster = "";
-    program.options.shard_count = 2;
-    program.options.faults_ns = 12 * SKEIN_SECOND;
+    program.options.faults_ns = 10 * SKEIN_SECOND;
     program.options.fault_gap_ns_max = 3 * SKEIN_SECOND;
     program.options.time_ns_max = 120 * SKEIN_SECOND;
     program.options.node_main = run_node;
     program.options.workload_main = operate;
+    program.prepare = prepare;
     program.run = run;
     return skein_sim_main_with(&program, &setup, argc, argv);
 }
