@@ -42,7 +42,16 @@
     for (; world.awaited = #condition, !skein_cancelled() && !(condition);) \
     pause_for(20 * SKEIN_MS)
 
-enum kind { SEND_WORK, SEND_LIMITED, SEND_EXPORT, SEND_UNKNOWN, RESULT, NOTHING, SEND_ECHO };
+enum kind {
+    SEND_WORK,
+    SEND_LIMITED,
+    SEND_EXPORT,
+    SEND_UNKNOWN,
+    RESULT,
+    NOTHING,
+    SEND_ECHO,
+    SEND_SCATTERED /* an export with a routing key for each message */
+};
 
 /* It concerns the messages from `first` to `end` that have its key. */
 struct command {
@@ -99,6 +108,13 @@ apply(void *table, const struct skein_command *given, struct skein_reply *reply)
     memcpy(&command, given->data, sizeof command);
     if (command.kind == SEND_ECHO && command.key < command.end)
         skein_outbox_send(&(struct skein_outbox_message){.handler = "echo"});
+    for (uint32_t i = command.first; command.kind == SEND_SCATTERED && i < command.end; i++) {
+        char from[16] = "{....}";
+        memcpy(from + 1, &command.key, sizeof command.key);
+        snprintf(from + 6, sizeof from - 6, "%05u", i % MESSAGE_COUNT);
+        skein_outbox_send(&(struct skein_outbox_message){
+            skein_bytes_static(&i, sizeof i), "scattered", skein_bytes_static(from, 11)});
+    }
     if (command.kind >= NOTHING)
         return;
     /* The row makes a command that sends safe to repeat, and shows a repeated result. */
@@ -206,6 +222,17 @@ echo(void *arg, const struct skein_delivery *message, size_t count, char *out_wh
     return pause_for(SKEIN_MS);
 }
 
+static int
+accept_the_last(void *arg, const struct skein_delivery *messages, size_t count, char *out_why,
+                uint64_t deadline_ns)
+{
+    for (size_t i = 0; i < count; i++)
+        if (index_of(&messages[i]) != world.command.end - 1)
+            return -ECONNRESET;
+    world.applied_count++;
+    return 0;
+}
+
 static struct skein_node_options
 options_of(const struct skein_machine_ops *machine, const struct skein_handler *handlers)
 {
@@ -235,6 +262,7 @@ node_main(struct skein_sim *sim, uint32_t number, void *arg)
         {"limited", handle, running_count, .attempt_count_max = 3, .timeout_ns = SKEIN_SECOND},
         {"export", handle_batch, running_count, 2, BATCH_COUNT, .backoff_ns_max = SKEIN_SECOND},
         {"echo", echo, .concurrency = 1},
+        {"scattered", accept_the_last, .batch_count = 1024, .backoff_ns = 100 * SKEIN_SECOND},
         {0}};
     struct skein_node_options options = options_of(&machine, handlers);
     struct skein_node *node = NULL;
@@ -547,7 +575,8 @@ outage_steps(void)
     send_messages(SEND_WORK, 0, MESSAGE_COUNT);
     AWAIT(cluster_has("\"code\":\"messages_backlog\""));
     AWAIT(cluster_has("\"code\":\"messages_delayed\""));
-    REQUIRE(world.attempt_count < MESSAGE_COUNT); /* the destination is spared */
+    /* The destination is spared, because a doubling pause allows only so many in a minute. */
+    REQUIRE(world.attempt_count < 10 * MESSAGE_COUNT);
     world.is_repaired = true;
     AWAIT(world.applied_count == MESSAGE_COUNT);
     AWAIT(!cluster_has("\"code\":\"messages_"));
@@ -557,6 +586,46 @@ static void
 a_backlog_outlasts_an_outage_and_shows_in_health(void **state)
 {
     prepare(outage_steps, fail_all);
+    run(0);
+}
+
+static int
+fail_one_key_slowly(const struct skein_delivery *message, uint32_t index)
+{
+    if (index % KEY_COUNT != 0 || index == 1990)
+        return 0;
+    pause_for(SKEIN_SECOND);
+    return -ECONNRESET;
+}
+
+static void
+submit_once(struct skein_node *node)
+{
+    REQUIRE(submit(node, world.command) == 0);
+}
+
+static void
+slow_key_steps(void)
+{
+    send_messages(NOTHING, 0, 0);
+    world.command = (struct command){0, SEND_WORK, 0, 2000};
+    run_errand(submit_once);
+    for (uint32_t i = 1; i <= 3; i++) {
+        const uint64_t deadline_ns = skein_deadline_in(3 * SKEIN_SECOND);
+        world.command = (struct command){i, SEND_WORK, i, i + 1};
+        run_errand(submit_once);
+        AWAIT(world.messages[i].is_applied);
+        REQUIRE(skein_now_ns() < deadline_ns);
+    }
+    /* The key's own messages all get their turns, and their attempts are counted. */
+    AWAIT(world.messages[1990].is_applied && world.messages[0].attempt_count == 3);
+    REQUIRE(world.messages[0].last_attempt == 3);
+}
+
+static void
+a_key_whose_attempts_fail_slowly_delays_no_other(void **state)
+{
+    prepare(slow_key_steps, fail_one_key_slowly);
     run(0);
 }
 
@@ -606,6 +675,23 @@ a_failure_in_an_export_holds_up_only_its_key(void **state)
         world.has_partitions = i == 1;
         run(0);
     }
+}
+
+/* More keys fail than a leader remembers, and the only good one comes after them. */
+static void
+scattered_steps(void)
+{
+    send_messages(NOTHING, 0, 0);
+    world.command = (struct command){0, SEND_SCATTERED, 0, 4096 + 10};
+    run_errand(submit_once);
+    AWAIT(world.applied_count == 1);
+}
+
+static void
+thousands_of_failing_keys_stop_no_other_in_an_export(void **state)
+{
+    prepare(scattered_steps, NULL);
+    run(0);
 }
 
 /* ---- failovers and upgrades ---- */
@@ -753,7 +839,9 @@ main(int argc, char **argv)
         cmocka_unit_test(a_key_that_never_drains_starves_no_other),
         cmocka_unit_test(failures_are_retried_or_kept_for_the_operator),
         cmocka_unit_test(a_backlog_outlasts_an_outage_and_shows_in_health),
+        cmocka_unit_test(a_key_whose_attempts_fail_slowly_delays_no_other),
         cmocka_unit_test(a_failure_in_an_export_holds_up_only_its_key),
+        cmocka_unit_test(thousands_of_failing_keys_stop_no_other_in_an_export),
         cmocka_unit_test(attempts_end_with_leadership_and_with_the_node),
         cmocka_unit_test(a_result_waits_for_its_edition),
         cmocka_unit_test(results_are_applied_once_through_faults)};

@@ -15,6 +15,8 @@
  *   alone keeps the order.
  * - Losing a claim can only repeat an attempt, and two keys that share one only wait for each
  * other.
+ * - Outside an export, a sweep stays in one key's queue only for a short turn, and the next sweep
+ *   goes on from a bookmark. So a key whose attempts are slow or fail delays the others little.
  * - Memory does not depend on the backlog. Paused claims are limited, and a failure that cannot be
  *   remembered spends its backoff in its fiber instead, which slows the sweep during an outage.
  */
@@ -45,10 +47,12 @@
 #define DIVISION_COUNT 8u         /* the parts into which a failed batch is divided */
 #define REMEMBERED_COUNT_MAX 4096u
 #define STEP_ROW_COUNT 1024u  /* a sweep yields after so many rows */
-#define QUEUE_ROW_COUNT 4096u /* it may leave a queue that keeps growing after so many */
+#define TURN_NS (100 * MS_NS) /* and leaves a queue after this time */
 /* The next sweep waits this long for each row that the last one has passed in vain, so that many
  * paused or failed messages take only a small share of the processor. */
 #define SKIP_NS 4000u
+/* Retries wait this long for each paused claim, so that thousands of them share their sweeps. */
+#define GATHER_NS 64000u
 #define COMMIT_COUNT 2048u
 #define COMMIT_BYTES (1u << 20)
 #define RECHECK_NS SECOND_NS
@@ -66,6 +70,15 @@ struct claim {
     uint64_t sweep_number; /* of the last sweep that has found its row */
 };
 
+/* Where a queue's turn has ended. */
+struct bookmark {
+    struct skein_list link;
+    uint64_t hash; /* of the routing key */
+    struct outbox_id position;
+    uint64_t begun_ms;     /* when a sweep last was at the queue's start */
+    uint64_t sweep_number; /* of the sweep that has left it */
+};
+
 struct sweep {
     uint64_t number;
     bool is_running;
@@ -74,7 +87,11 @@ struct sweep {
     struct wire_writer position; /* the key at which the next step begins */
     uint64_t begun_ms;           /* in log time */
     uint64_t taken_count, skipped_count;
-    uint64_t queue_hash, queue_taken_count; /* of the queue that it is in */
+    bool is_partial; /* it has left out a part of some queue */
+    struct {
+        uint64_t hash, begun_ms; /* as in a bookmark */
+        uint64_t end_ns;         /* 0 until a message has been taken */
+    } turn;
 };
 
 /* One handler in one partition. */
@@ -84,7 +101,7 @@ struct pump {
     struct handler_counts *counts;
     struct wire_writer prefix;
     struct sweep sweep;
-    struct hash_table claims;
+    struct hash_table claims, bookmarks;
     size_t running_bytes;
     uint32_t running_count;
     uint32_t remembered_count; /* of the claims with a failure_count */
@@ -513,17 +530,62 @@ hash_of(const struct pump *pump, struct bytes key)
     return hash_bytes(pump->claims.seed, key.data, key.count);
 }
 
-/* Without this, a key that gets messages faster than they are handled would starve all later keys.
- */
+static void
+drop_bookmark(struct pump *pump, struct bookmark *bookmark)
+{
+    hash_table_remove(&pump->bookmarks, bookmark);
+    mem_free(bookmark);
+}
+
+/* Begins a turn if @message is of another queue than the last row.
+ * **Returns** whether it has moved @cursor to that queue's bookmark. */
 static bool
-has_overstayed(struct pump *pump, const struct outbox_message *message)
+begin_turn(struct pump *pump, struct outbox_cursor *cursor, struct outbox_message message)
 {
     struct sweep *sweep = &pump->sweep;
-    uint64_t hash = hash_of(pump, message->from);
-    sweep->queue_taken_count = hash == sweep->queue_hash ? sweep->queue_taken_count + 1 : 0;
-    sweep->queue_hash = hash;
-    return sweep->queue_taken_count >= QUEUE_ROW_COUNT &&
-           amount_max(message->sent_ms, message->due_ms) > sweep->begun_ms;
+    const uint64_t hash = hash_of(pump, message.from);
+    if (hash == sweep->turn.hash)
+        return false;
+    struct bookmark *bookmark = hash_table_find(&pump->bookmarks, hash, NULL);
+    sweep->turn.hash = hash;
+    sweep->turn.begun_ms = bookmark ? bookmark->begun_ms : sweep->begun_ms;
+    sweep->turn.end_ns = 0;
+    if (!bookmark)
+        return false;
+    struct outbox_rows *rows = cursor->rows;
+    struct wire_writer *key = &pump->all->key;
+    message.position = bookmark->position;
+    key->count = 0;
+    outbox_put_key(key, &message);
+    outbox_cursor_close(cursor);
+    outbox_cursor_open(cursor, rows, txn_view(&pump->prefix), txn_view(key));
+    drop_bookmark(pump, bookmark);
+    sweep->is_partial = sweep->is_wanted = true;
+    return true;
+}
+
+/* **Returns** whether the sweep leaves the queue before @message. */
+static bool
+end_turn(struct pump *pump, const struct outbox_message *message)
+{
+    struct sweep *sweep = &pump->sweep;
+    if (sweep->turn.end_ns == 0)
+        sweep->turn.end_ns = pump->all->now_ns + TURN_NS;
+    if (pump->all->now_ns < sweep->turn.end_ns)
+        return false;
+    /* A queue may grow without end, so its start comes again before what has arrived meanwhile. */
+    if (amount_max(message->sent_ms, message->due_ms) <= sweep->turn.begun_ms) {
+        if (pump->bookmarks.count >= REMEMBERED_COUNT_MAX)
+            return false;
+        struct bookmark *bookmark = mem_alloc(sizeof(*bookmark));
+        *bookmark = (struct bookmark){.hash = sweep->turn.hash,
+                                      .position = message->position,
+                                      .begun_ms = sweep->turn.begun_ms,
+                                      .sweep_number = sweep->number};
+        hash_table_add(&pump->bookmarks, bookmark);
+    }
+    sweep->is_partial = sweep->is_wanted = true;
+    return true;
 }
 
 enum verdict {
@@ -551,14 +613,14 @@ consider(struct attempt *draft, const struct outbox_row *row, struct claim **out
     }
     /* Keys that have failed go into smaller batches, apart from the others. */
     uint32_t batch_count = claim ? claim->batch_count : amount_max(pump->handler.batch_count, 1u);
-    if (batch_count != draft->batch_count)
+    /* A batch whose failure could not be remembered could not be divided, so it gets one key. */
+    if (batch_count != draft->batch_count ||
+        (!claim && pump->remembered_count >= REMEMBERED_COUNT_MAX))
         launch(draft);
     if (is_saturated(pump))
         return VERDICT_STOP;
-    if (!is_export && has_overstayed(pump, &row->message)) {
-        pump->sweep.is_wanted = true;
+    if (!is_export && end_turn(pump, &row->message))
         return VERDICT_SKIP_QUEUE;
-    }
     if (!claim) {
         claim = mem_alloc(sizeof(*claim));
         *claim = (struct claim){.hash = hash, .pump = pump, .sweep_number = pump->sweep.number};
@@ -583,6 +645,8 @@ step(struct pump *pump, struct outbox_rows *rows)
     outbox_cursor_open(&cursor, rows, txn_view(&pump->prefix), txn_view(&sweep->position));
     while ((rc = outbox_cursor_next(&cursor, &row)) == 1) {
         enum verdict verdict = VERDICT_TAKEN;
+        if (pump->handler.batch_count == 0 && begin_turn(pump, &cursor, row.message))
+            continue;
         if (open && open->hash == hash_of(pump, row.message.from))
             verdict = row.message.holds ? VERDICT_SKIP_QUEUE : VERDICT_TAKEN;
         else if (draft.count == 0 && sweep->taken_count + sweep->skipped_count >= end_count)
@@ -609,7 +673,7 @@ step(struct pump *pump, struct outbox_rows *rows)
     return rc == 0;
 }
 
-/* A paused claim whose row the sweep has not found belongs to a message that another leader's
+/* A paused claim whose row a whole sweep has not found belongs to a message that another leader's
  * outcome has settled. */
 static void
 end_sweep(struct pump *pump)
@@ -619,15 +683,20 @@ end_sweep(struct pump *pump)
     sweep->is_running = false;
     if (rest_ns >= MS_NS)
         sweep->resume_ns = amount_max(sweep->resume_ns, skein_deadline_in(rest_ns));
+    hash_table_for_each (struct bookmark, bookmark, &pump->bookmarks)
+        if (bookmark->sweep_number != sweep->number)
+            drop_bookmark(pump, bookmark);
     pump->retry_ns = SKEIN_NEVER;
     if (pump->remembered_count == 0)
         return;
     hash_table_for_each (struct claim, claim, &pump->claims) {
-        if (claim->busy_count == 0 && claim->sweep_number != sweep->number)
+        if (claim->busy_count == 0 && claim->sweep_number != sweep->number && !sweep->is_partial)
             drop_claim(claim);
         else if (claim->busy_count == 0)
             pump->retry_ns = amount_min(pump->retry_ns, claim->retry_ns);
     }
+    pump->retry_ns =
+        amount_max(pump->retry_ns, skein_deadline_in((uint64_t)pump->remembered_count * GATHER_NS));
 }
 
 /* **Returns** when the pump next has work, unless it is woken earlier. */
@@ -692,7 +761,8 @@ handlers_run(void *arg)
         all->pumps[i] =
             (struct pump){all, with_defaults(table[i]),
                           &courier->node->shards[skein_shard_index()].outbox.handler_counts[i],
-                          .claims = HASH_TABLE_OF(struct claim, link, hash, skein_random())};
+                          .claims = HASH_TABLE_OF(struct claim, link, hash, skein_random()),
+                          .bookmarks = HASH_TABLE_OF(struct bookmark, link, hash, 0)};
         outbox_put_handler(&all->pumps[i].prefix,
                            bytes_borrow(table[i].name, strlen(table[i].name)));
     }
@@ -713,6 +783,9 @@ handlers_run(void *arg)
         hash_table_for_each (struct claim, claim, &pump->claims)
             drop_claim(claim);
         hash_table_deinit(&pump->claims);
+        hash_table_for_each (struct bookmark, bookmark, &pump->bookmarks)
+            drop_bookmark(pump, bookmark);
+        hash_table_deinit(&pump->bookmarks);
         wire_writer_deinit(&pump->prefix);
         wire_writer_deinit(&pump->sweep.position);
     }
