@@ -2,6 +2,7 @@
 /*
  * The service of letters.h as a program, for letters_test.py. The body of POST / is a letter, and
  * GET / lists the counters. Handlers print each id that they get, and fail while $DOWN is set.
+ * While $BUG is set, the arrival of a letter for later crashes the program.
  */
 #include "tests/node/letters.h"
 
@@ -10,6 +11,7 @@
 
 #include "base/wire.h"
 #include "skein/http.h"
+#include "skein/process.h"
 
 static int
 handle(void *arg, const struct skein_delivery *messages, size_t count,
@@ -18,6 +20,14 @@ handle(void *arg, const struct skein_delivery *messages, size_t count,
     for (size_t i = 0; i < count; i++)
         fprintf(stderr, "handler got %s\n", messages[i].id);
     return getenv("DOWN") ? -SKEIN_EAGAIN : return_letters(messages, count);
+}
+
+static void
+apply_or_crash(void *table, const struct skein_command *command, struct skein_reply *reply)
+{
+    if (getenv("BUG") && command->count > 0 && *(const char *)command->data == 'l')
+        skein_crash("a bug");
+    apply_letter(table, command, reply);
 }
 
 static int
@@ -55,7 +65,7 @@ get_counters(struct skein_http_exchange *x, void *arg)
 int
 main(int argc, char **argv)
 {
-    static const struct skein_machine_ops machine = {"letters", .apply = apply_letter,
+    static const struct skein_machine_ops machine = {"letters", .apply = apply_or_crash,
                                                      .query = list_counters};
     static const struct skein_handler handlers[] = {
         {"charge", handle}, {"export", handle, .batch_count = 8}, {0}};

@@ -14,6 +14,7 @@
 #include "base/text/escape.h"
 #include "base/mem.h"
 #include "replica/apply/fatal.h"
+#include "replica/left_out.h"
 #include "replica/registry.h"
 #include "replica/session/sessions_internal.h"
 #include "replica/state/log.h"
@@ -216,11 +217,32 @@ left_out_begin(struct replica *replica, const struct raft_entry *entry)
 }
 
 bool
+left_out_is_offered(const struct replica *replica)
+{
+    return replica && replica->fatal.leaving &&
+           replica->host->running.ordinal >= replica->fatal.leaving->first;
+}
+
+static void
+offer(struct replica *replica, struct bytes own)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    const struct replica_command command = {replica->fatal.leaving->index, replica->log_time_ms,
+                                            own};
+    if (!ops->outbox_edition || own.count == 0)
+        return;
+    ops->apply(replica->machine, &command, NULL);
+    (void)persist_machine_failed(replica);
+}
+
+bool
 left_out_takes(struct replica *replica, uint32_t ordinal, struct bytes command, bool in_session)
 {
     struct txn_record *torn;
     bool is_taken = judge(replica, replica->fatal.leaving, ordinal, command, in_session,
                           replica->fatal.lost_writes, &torn);
+    if (is_taken && ordinal == replica->fatal.leaving->first)
+        offer(replica, running_machine_command(command, in_session));
     /* Apply the commit without its writes, because the other participants have committed or will
      * commit. The client's session must not keep a reply that claims that the writes were made. */
     if (torn) {

@@ -26,6 +26,7 @@
 #include "replica/api/api.h"
 #include "replica/api/outbox_audit.h"
 #include "replica/edition.h"
+#include "replica/left_out.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "replica/replica.h"
@@ -118,7 +119,10 @@ machine_apply(void *machine, const struct replica_command *command, struct wire_
 {
     struct adapted *adapted = machine;
     struct replica_command own = *command;
-    if (unwrap(command->data, &own.data)) {
+    if (adapted->adapter->ops.outbox_edition && left_out_is_offered(adapted->replica)) {
+        if (has_kind(command->data, COMMAND_DELIVER))
+            partition_outbox_apply(adapted, command, reply);
+    } else if (unwrap(command->data, &own.data)) {
         partition_table_apply(adapted, &own, reply);
     } else if (command->data.count >= DROP_BYTES && command->data.data[0] == COMMAND_DROP) {
         partition_apply_drop(adapted, command, reply);

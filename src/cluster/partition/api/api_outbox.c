@@ -7,6 +7,7 @@
 #include "cluster/partition/api/commands.h"
 #include "replica/api/outbox_audit.h"
 #include "replica/edition.h"
+#include "replica/left_out.h"
 #include "replica/locks/locks.h"
 #include "replica/locks/protocol.h"
 #include "replica/pruning.h"
@@ -173,7 +174,8 @@ reason_of(enum undo_cause cause, struct bytes reply)
     return bytes_borrow(text, strlen(text));
 }
 
-/* Runs @message as @command, and keeps it here if the service refuses it. */
+/* Runs @message as @command, and keeps it here if the service refuses it. A recovery keeps all
+ * messages of a delivery that has crashed, which would otherwise come and crash again. */
 static void
 apply_message(struct delivery *delivery, const struct replica_command *command,
               const struct outbox_message *message)
@@ -181,7 +183,13 @@ apply_message(struct delivery *delivery, const struct replica_command *command,
     struct wire_writer *reply = &delivery->scratch;
     reply->count = 0;
     outbox_audit(delivery->rows, AUDIT_OUTBOX_APPLIED, message);
-    enum undo_cause cause = partition_table_deliver(delivery->adapted, command, reply);
+    static const char crashed[] = "a message of this batch has crashed the program";
+    enum undo_cause cause = UNDO_WANTED;
+    struct bytes reason = bytes_borrow(crashed, sizeof crashed - 1);
+    if (!left_out_is_offered(delivery->adapted->replica)) {
+        cause = partition_table_deliver(delivery->adapted, command, reply);
+        reason = cause == UNDO_NONE ? reason : reason_of(cause, txn_view(reply));
+    }
     if (cause == UNDO_NONE || delivery->adapted->failure != 0)
         return;
     outbox_audit(delivery->rows, AUDIT_OUTBOX_FAILED, message);
@@ -189,7 +197,7 @@ apply_message(struct delivery *delivery, const struct replica_command *command,
     failed.area = OUTBOX_FAILED;
     failed.slot = message->to_slot;
     failed.name = (struct bytes){0};
-    failed.reason = reason_of(cause, txn_view(reply));
+    failed.reason = reason;
     /* After a stale backup or a recovery, the same message may have failed here before. */
     struct wire_writer key = {0};
     struct outbox_row old;
