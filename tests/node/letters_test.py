@@ -141,6 +141,56 @@ def loads():
         assert "stale backup" in cluster.problems()["messages_in_doubt"]["message"]
 
 
+def foreign_loads():
+    with Letters() as cluster:
+        cluster.begin(down=True)
+        cluster.fill()
+        cluster.manage("backup", "save", cluster.backup)
+        cluster.kill(1)
+        shutil.rmtree(cluster.data(1))
+        cluster.begin()
+        refusal = cluster.manage("backup", "load", cluster.backup, check=False)
+        assert refusal.returncode == 1 and "--without-keys" in refusal.stderr, refusal
+        assert cluster.total("C") == 0
+        # An older tool does not say whose backup it loads.
+        row = b"\xff\xfeoutboxh.."
+        batch = struct.pack("<I", len(row)) + row + struct.pack("<I", 0)
+        answer = cluster.http(1, "PUT", "/api/v1/backup/entries", batch)
+        assert answer.status == 409 and b"its cluster" in answer.body, answer
+
+
+def fatal_messages():
+    """A recovery keeps a message that crashes `apply` for the operator, whichever way it has come."""
+    for partition_count, other in (1, "A"), (2, "B"):
+        with Letters() as cluster:
+            def is_halted():
+                if cluster.processes[1].poll() is not None:
+                    cluster.start(1, env={"BUG": "1"})
+                return b'"fatal_entry"' in cluster.http(1, "GET", "/api/v1/cluster").body
+
+            cluster.start(1, env={"BUG": "1"})
+            cluster.await_ready(1)
+            if partition_count > 1:
+                cluster.manage("cluster", "rebalance", "--partitions", partition_count)
+            cluster.send("L", "A", other, 1000)
+            until(is_halted, "the replica has halted")
+            if partition_count > 1:
+                partition = cluster.problems()["fatal_entry"]["fix"].split()[-1]
+                cluster.manage("cluster", "recover-partition", partition, "--accept-loss")
+            else:
+                cluster.kill(1)
+                run("env", "BUG=1", LETTERS, "recover", cluster.data(1), "--accept-loss")
+                cluster.start(1, env={"BUG": "1"})
+                cluster.await_ready(1)
+            until(lambda: "crashed" in cluster.manage("outbox", "list", check=False).stdout, "the message has failed")
+            cluster.send("W", "A", other)
+            cluster.await_counts(w=1, l=0)
+            cluster.kill(1)
+            cluster.begin()
+            cluster.manage("outbox", "retry", "--all")
+            cluster.await_counts(l=1)
+
+
 def write_sample():
     """A copy whose handlers were started, with its log, and the stale backup from which it came."""
     with Letters() as cluster:
@@ -175,5 +225,5 @@ def sample():
         assert "stale backup" in cluster.problems()["messages_in_doubt"]["message"]
 
 
-for name in sys.argv[3:] or ["copies", "loads", "sample"]:
+for name in sys.argv[3:] or ["copies", "loads", "foreign_loads", "fatal_messages", "sample"]:
     globals()[name]()

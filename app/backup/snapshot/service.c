@@ -43,7 +43,7 @@ struct reading {
     char *why;
     struct checkpoint_info info;
     char name[NODE_NAME_BYTES_MAX + 1];
-    bool is_midway, is_stale;
+    bool is_midway, is_stale, has_messages;
     uint64_t done_bytes, file_bytes, entry_count;
 
     struct repeat_search *search; /* NULL except in that pass */
@@ -68,6 +68,12 @@ send_step(struct reading *reading, const char *step)
     bool is_done;
     if (reading->is_stale)
         json_object_set_new(request.args, "stale", json_true());
+    if (reading->has_messages) {
+        uint8_t cluster[CLUSTER_ID_BYTES];
+        char text[CLUSTER_ID_TEXT_BYTES];
+        cluster_id_of_backup(cluster, reading->info.cluster);
+        json_object_set_new(request.args, "cluster", json_string(cluster_id_format(cluster, text)));
+    }
     do {
         is_done = manage_send(&request, result, deadline_ns);
         manage_result_deinit(result);
@@ -117,6 +123,7 @@ take_entry(void *arg, struct bytes key, struct bytes value)
     struct reading *reading = arg;
     int rc = 0;
     reading->entry_count++;
+    reading->has_messages |= outbox_is_row(key);
     if (reading->search && !outbox_is_row(key))
         search_key(reading->search, key);
     if (!reading->load)

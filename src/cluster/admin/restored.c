@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "replica/api/adapter.h"
 #include "replica/status.h"
+#include "table/table.h"
 
 static bool
 sends_messages(const struct skein_admin *admin)
@@ -48,6 +49,29 @@ admin_record_doubt(struct admin_call *call, enum outbox_doubt_cause cause)
     const struct outbox_doubt doubt = {cause, skein_wall_ns() / MS_NS};
     return !sends_messages(call->admin) ||
            store(call, outbox_update_doubt(&(struct outbox_update){0}, doubt));
+}
+
+bool
+admin_check_origin(struct admin_call *call, const char *origin)
+{
+    uint8_t own[CLUSTER_ID_BYTES], other[CLUSTER_ID_BYTES];
+    struct table *registry;
+    if (!call->admin->insight.service.has_handlers)
+        return true;
+    int rc = root_access_snapshot(call->admin->root, call->deadline_ns, &registry, own);
+    if (rc < 0) {
+        admin_fail_with(call, rc, "");
+        return false;
+    }
+    bool is_safe = outbox_holds_handlers(registry, own) ||
+                   (cluster_id_parse(origin, other) &&
+                    (cluster_id_shares_line(own, other) || cluster_id_copies(own, other)));
+    registry->ops->close(registry);
+    if (!is_safe)
+        admin_fail(call, 409, "refused",
+                   "the backup is of another cluster, and its messages would run this one's "
+                   "handlers; load it into a cluster from skein snapshot restore --without-keys");
+    return is_safe;
 }
 
 static const char *

@@ -13,6 +13,11 @@ admin_handler admin_start_handlers;
  * machine sends any. Suspends. **Returns** false if @call has failed. */
 bool admin_record_doubt(struct admin_call *call, enum outbox_doubt_cause cause);
 
+/* admin_check_origin - refuse to load the messages of a backup of the cluster @origin, which is in
+ * hexadecimal, if they would run the handlers of an unrelated cluster. Suspends.
+ * **Returns** false if @call has failed. */
+bool admin_check_origin(struct admin_call *call, const char *origin);
+
 void health_judge_restored(struct health *health);
 
 #endif

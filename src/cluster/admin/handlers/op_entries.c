@@ -160,6 +160,26 @@ record_doubt(struct admin_call *call, const struct partition_entries *load)
                        admin_record_doubt(call, OUTBOX_DOUBT_STALE_BACKUP));
 }
 
+/* A backup with messages must name its cluster, which the first steps check. An older tool does
+ * not, and is stopped at the first message. Returns false if @call has failed. */
+static bool
+check_origin(struct admin_call *call, const struct partition_entries *load)
+{
+    const char *origin = admin_text(call->args, "cluster");
+    struct wire_reader in = wire_reader_of(load->entries.data, load->entries.count);
+    if (origin[0])
+        return load->step > PARTITION_LOAD_BEGIN || admin_check_origin(call, origin);
+    while (call->admin->insight.service.has_handlers && wire_left(&in) > 0 && !in.failed) {
+        if (outbox_is_row(txn_get_list(&in))) {
+            admin_fail(call, 409, "refused",
+                       "the backup has messages, so the load must name its cluster; upgrade skein");
+            return false;
+        }
+        (void)txn_get_list(&in);
+    }
+    return true;
+}
+
 /* The body of a check has no entries, but the names of the parts of the backup's keys. */
 static bool
 check_key_names(struct admin_call *call, struct partition_entries *load)
@@ -194,7 +214,8 @@ admin_load_entries(struct admin_call *call)
             call, 409, "refused",
             "the backup is of the service \"%s\", but this cluster runs \"%s\"; correct --connect",
             service, load.adapter->user.name);
-    else if (check_key_names(call, &load) && check_rows(call, &load) && record_doubt(call, &load))
+    else if (check_key_names(call, &load) && check_origin(call, &load) && check_rows(call, &load) &&
+             record_doubt(call, &load))
         report_load(call,
                     partition_load_entries(call->subject.partitions, &load,
                                            call->admin->options.timeout_ns),
