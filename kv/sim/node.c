@@ -11,6 +11,7 @@
 #include "replica/white_box.h"
 #include "kv/sim/cluster.h"
 #include "kv/sim/commands/commands.h"
+#include "kv/sim/oracle/oracle.h"
 #include "kv/sim/routers.h"
 #include "kv/sim/rules/rules.h"
 #include "kv/sim/transactions/transactions.h"
@@ -338,6 +339,20 @@ die(struct sim_node *node, int code)
     return skein_sleep(SKEIN_NEVER);
 }
 
+/* A node that waits to be added may first hear of a copy that the operator has restored, which
+ * happens only after the faults. It then forgets that cluster, and loses nothing as long as the
+ * real one counts no disk of it as a member. */
+static bool
+may_forget_a_copy(const struct sim_node *node)
+{
+    const struct sim_cluster *cluster = node->cluster;
+    const struct raft_config *members = &oracle_known(cluster, 0)->members;
+    for (uint32_t i = 0; i < members->count; i++)
+        if (replica_raft_node(members->ids[i]) == node->host->number)
+            return false;
+    return node->late && !node->damaged && cluster->plan.upkeep && !cluster->faults_on;
+}
+
 /* Notes that the node has quarantined its damaged directory (replica/recovery/recovery.h), so that
  * its new incarnation waits to be admitted. */
 static void
@@ -346,7 +361,8 @@ note_quarantined(struct sim_node *node)
     if (sim_node_is_data_node(node))
         return;
     const struct identity *identity = &sim_node_group(node, 0)->host->identity;
-    if (node->replaced || !identity->rejoined || identity->state != BOOTSTRAP_UNINITIALIZED)
+    if (node->replaced || !identity->rejoined || identity->state != BOOTSTRAP_UNINITIALIZED ||
+        may_forget_a_copy(node))
         return;
     if (!node->damaged) {
         sim_violation(node->cluster, SIM_SAFETY, "node %u gives up a directory nobody damaged",
