@@ -269,6 +269,15 @@ promise_vote(const struct replica *replica, uint32_t node, struct wire_writer *o
     roster_encode(out, &roster);
 }
 
+/* A restored node asks for another cluster only while it is alone. A second member would end that
+ * before the original has answered, and would take the copy's data. */
+static bool
+must_stay_alone(const struct host *host)
+{
+    return !host->options.is_partition && foreign_cluster_is_possible(host) &&
+           foreign_cluster_holds_requests(host, skein_now_ns());
+}
+
 /* The leader replaces a node's disk: the old one out, then the new one in, one change at a time. */
 static void
 let_in(struct replica *replica, uint64_t applicant)
@@ -278,7 +287,7 @@ let_in(struct replica *replica, uint64_t applicant)
     uint64_t leader = replica->raft ? raft_leader(replica->raft) : RAFT_NONE;
     if (leader != applicant && replica_raft_node(leader) == replica_raft_node(applicant))
         replica_wake(replica);
-    if (!replica->raft || !replica_is_leader(replica) ||
+    if (!replica->raft || !replica_is_leader(replica) || must_stay_alone(host) ||
         raft_config_find(&replica->config, applicant) >= 0 ||
         !edition_admits(replica, replica_raft_node(applicant)) ||
         members_on_applicant(replica, applicant))

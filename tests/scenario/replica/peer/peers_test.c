@@ -303,6 +303,21 @@ REPLICA_SCENARIO(restored_asks_first, 3)
     EXPECT(logged_count("another cluster") == 0);
 }
 
+/* An empty node's wish to join says nothing about the peer that has not answered yet. */
+REPLICA_SCENARIO(restored_asks_before_it_grows, 3)
+{
+    found_alone(1);
+    fixture_start(cluster, 2);
+    fixture_start(cluster, 1);
+    sleep_ms(1500);
+    struct replica *restored = fixture_replica(cluster, 1);
+    EXPECT(replica_phase(fixture_replica(cluster, 2)) == REPLICA_JOINING);
+    EXPECT(restored->config.count == 1);
+    EXPECT_IN(time_write(cluster, 1), 450, 500 + FIXTURE_TICK_MS + 5);
+    sleep_ms(1000);
+    EXPECT(restored->config.count == 2);
+}
+
 static bool
 is_no_status(uint32_t from, uint32_t to, struct bytes message)
 {
