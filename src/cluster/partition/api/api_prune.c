@@ -46,6 +46,9 @@ static bool
 is_removed(const struct table_mask *mask, struct bytes row_key)
 {
     const struct adapted *adapted = mask->owner;
+    /* A Raft group that forgot its count of messages would repeat their ids. */
+    if (adapted->adapter->extras.outbox_edition && outbox_area_of(row_key) == OUTBOX_CLOCK)
+        return false;
     const struct bytes key = partition_table_routing_key(adapted->adapter, row_key);
     struct wire_reader in = wire_reader_of(mask->rule.data, mask->rule.count);
     uint8_t kind = wire_get_u8(&in);
