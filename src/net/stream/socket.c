@@ -38,8 +38,6 @@ socket_read(struct skein_stream *stream, void *data, size_t count, uint64_t dead
 static int
 socket_writev(struct skein_stream *stream, struct iovec *iov, int iov_count, uint64_t deadline_ns)
 {
-    if (handle_of(stream) < 0) /* see socket_stream_take */
-        return -SKEIN_ECLOSED;
     return skein_socket_sendv(handle_of(stream), iov, iov_count, deadline_ns);
 }
 
