@@ -27,13 +27,24 @@ expect(const char *complaint)
         (field) = truth;                   \
     } while (0)
 
-/* The first answered request of @kind whose answer contains @text. */
+/* Whether an attempt without an answer could explain the same write. */
+static bool
+is_repeated(const struct request *request)
+{
+    for (const struct request *other = record->requests; other < request; other++)
+        if (other->kind == REQUEST_KV && other->outcome == OUTCOME_UNKNOWN &&
+            memcmp(&other->txn, &request->txn, sizeof request->txn) == 0)
+            return true;
+    return false;
+}
+
+/* The first request of @kind that was answered at once, and whose answer contains @text. */
 static struct request *
 find(enum request_kind kind, const char *text)
 {
     struct request *request = record->requests;
     for (; request->kind != kind || request->outcome != OUTCOME_DONE ||
-           !strstr(request->answer.text, text);
+           !strstr(request->answer.text, text) || is_repeated(request);
          request++)
         assert_true(request < record->requests + record->request_count);
     return request;
