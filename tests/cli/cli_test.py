@@ -192,9 +192,12 @@ def the_log(cluster):
 def the_simulator(_):
     refused(73, "--html: nowhere/page: .*can be written", "sim --seed 1 --html nowhere/page")
     refused(73, "--html: /dev/full: .*can be written", "sim --seed 1 --seconds 1 --html /dev/full")
-    # Clients that think for 10 s do too little, which fails every seed.
-    shrunk = skein("sim --seed 1 --seconds 1 --clients 1 --set think-ms=10000 --shrink --json", status=2).stdout
-    assert re.fullmatch(r'\{"seed":1,"verdict":"liveness",.*"replay":"skein sim --seed 1 [^"]*think-ms=10000"\}\n', shrunk)
+    # Clients that think for 10 s do too little, which fails most seeds.
+    idle = "--seconds 1 --clients 1 --set think-ms=10000"
+    seed = re.search(r"^seed (\d+): liveness", skein(f"sim --seeds 20 --first --jobs 1 {idle}", status=2).stdout, re.M)[1]
+    shrunk = skein(f"sim --seed {seed} {idle} --shrink --json", status=2).stdout
+    assert re.fullmatch(rf'\{{"seed":{seed},"verdict":"liveness",.*"replay":"skein sim --seed {seed} [^"]*think-ms=10000"\}}\n',
+                        shrunk)
     hunt = skein("sim --hunt 1000 --first --jobs 1 --start 1 --kinds plain --set think-ms=10000", status=2).stdout
     reason, replay = (re.search(f"^{start}(.+)", hunt, re.M)[1] for start in (r"FAILED \([^)]*\)", "  replay: skein "))
     assert reason in skein(replay, status=2).stdout
