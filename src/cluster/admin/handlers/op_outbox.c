@@ -165,15 +165,16 @@ settle(struct admin_call *call, enum outbox_op op)
 {
     const bool has_id = admin_text(call->args, "id")[0];
     const uint64_t until_ns = skein_deadline_in(PAGE_NS);
-    if (has_id == admin_is_true(call->args, "all") ||
-        (has_id && (admin_text(call->args, "handler")[0] || admin_text(call->args, "cursor")[0]))) {
-        admin_fail(call, 400, "invalid", "give either an id alone, or all=true");
-        return;
-    }
     struct partition_failed *page =
         open_page(call, has_id ? "id" : "cursor", has_id ? 1 : PARTITION_FAILED_COUNT_MAX);
     if (!page)
         return;
+    if (has_id == admin_is_true(call->args, "all") ||
+        (has_id && (admin_text(call->args, "handler")[0] || admin_text(call->args, "cursor")[0]))) {
+        admin_fail(call, 400, "invalid", "give either an id alone, or all=true");
+        mem_free(page);
+        return;
+    }
     uint64_t count = 0;
     int rc;
     do {
