@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "db/url.h"
 
+#include <arpa/inet.h>
 #include <stdbool.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "base/text/url.h"
@@ -119,4 +121,16 @@ db_url_unknown_param(const struct db_url *url, const char *const *known)
             return url->params[i].name;
     }
     return NULL;
+}
+
+bool
+db_url_is_loopback(const char *host)
+{
+    struct in6_addr v6;
+    uint8_t v4[4];
+    if (inet_pton(AF_INET, host, v4) == 1)
+        return v4[0] == 127;
+    if (inet_pton(AF_INET6, host, &v6) == 1)
+        return IN6_IS_ADDR_LOOPBACK(&v6);
+    return strcasecmp(host, "localhost") == 0;
 }

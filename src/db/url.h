@@ -2,6 +2,7 @@
 #ifndef DB_URL_H
 #define DB_URL_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -39,5 +40,16 @@ void db_url_deinit(struct db_url *url);
 const char *db_url_param(const struct db_url *url, const char *name);
 /* db_url_unknown_param - the first parameter that is not in the NULL-terminated @known, or NULL. */
 const char *db_url_unknown_param(const struct db_url *url, const char *const *known);
+
+/* db_url_is_loopback - whether @host is "localhost" or a loopback address. Other names do not count
+ * whatever they resolve to, because the answer of a name server can be forged. */
+bool db_url_is_loopback(const char *host);
+
+/* Follows the cause of a refusal in a message, if no sslmode was chosen. */
+#define DB_URL_TLS_ADVICE                                                                        \
+    "by default a server beyond loopback must have TLS and a trusted certificate for its name, " \
+    "so "                                                                                        \
+    "name its authority with sslrootcert=FILE in the URL, or add sslmode=prefer to accept any "  \
+    "server"
 
 #endif

@@ -3,6 +3,7 @@
  * TLS. No call blocks its shard, and no host hides the next. */
 #include <math.h>
 #include <signal.h>
+#include <stdlib.h>
 
 #include "core/failure.h"
 #include "skein/file.h"
@@ -169,6 +170,43 @@ an_authority_is_always_checked(void)
                             NULL, NULL, patient()),
           -SKEIN_EIDENTITY);
     disconnect_db(connect_to(text("%s?sslrootcert=%s/ca.pem", address, setting.folder)));
+}
+
+static void
+must_refuse_server(const char *address)
+{
+    static char why[SKEIN_WHY_BYTES_MAX];
+    struct skein_db *db;
+    failure_context = why;
+    EQUAL(skein_db_open_why(&db, address, NULL, why, patient()), -SKEIN_EIDENTITY);
+    MUST(strstr(why, "sslrootcert=FILE") && strstr(why, "sslmode=prefer to accept any server"));
+}
+
+/* The resolver reads 127.1 as the server's address, but to Skein it is a name like any other. */
+static void
+a_server_beyond_loopback_is_verified(void)
+{
+    if (kind == SKEIN_DB_SQLITE)
+        return;
+    char address[256], trusted[4096];
+    snprintf(address, sizeof(address), "%s",
+             login_at("app:p%40ss%2Fword", text("127.1:%u", setting.port)));
+    OK(try_login(text("%s?sslmode=prefer", address)));
+    must_refuse_server(address);
+    if (kind != SKEIN_DB_POSTGRES)
+        return;
+    setenv("PGSSLMODE", "prefer", 1);
+    OK(try_login(address));
+    unsetenv("PGSSLMODE");
+    setenv("PGHOST", "127.1", 1);
+    must_refuse_server(text("%s?port=%u", login_at("app:p%40ss%2Fword", ""), setting.port));
+    unsetenv("PGHOST");
+    if (!setting.has_certificates)
+        return;
+    snprintf(trusted, sizeof(trusted), "%s", getenv("SSL_CERT_FILE"));
+    setenv("SSL_CERT_FILE", text("%s/ca.pem", setting.folder), 1);
+    OK(try_login(address));
+    setenv("SSL_CERT_FILE", trusted, 1);
 }
 
 static void
@@ -626,6 +664,7 @@ test_servers(void)
         CASE(an_interrupted_wait_writes_nothing),
         CASE(tls_is_used_where_offered),
         CASE(an_authority_is_always_checked),
+        CASE(a_server_beyond_loopback_is_verified),
         CASE(refused_logins_are_told_apart),
         CASE(no_host_hides_the_next),
         CASE(a_silent_host_is_left_in_any_order),

@@ -255,6 +255,14 @@ abort_attempt(struct attempt *attempt)
     }
 }
 
+static int
+refuse_server(struct mariadb *my, const char *cause)
+{
+    if (!my->verifies_by_default)
+        return db_fail(&my->base, -SKEIN_EIDENTITY, "%s", cause);
+    return db_fail(&my->base, -SKEIN_EIDENTITY, "%.300s; " DB_URL_TLS_ADVICE, cause);
+}
+
 /* If the server refuses before TLS has begun, as when it has too many connections, the library
  * reports an error of its own, and has the server's number only in the text. */
 static int
@@ -267,7 +275,9 @@ fail_login(struct mariadb *my)
         text = inner + strlen(lead);
         number = (unsigned)strtoul(text, NULL, 10);
     }
-    return db_mysql_fail(my, number, mysql_sqlstate(my->conn), text);
+    int rc = db_mysql_fail(my, number, mysql_sqlstate(my->conn), text);
+    bool is_unverified = rc == -SKEIN_EIDENTITY && number == CR_SSL_CONNECTION_ERROR;
+    return is_unverified && my->verifies_by_default ? refuse_server(my, text) : rc;
 }
 
 static int
@@ -287,7 +297,7 @@ log_in(struct attempt *attempt)
                                 my->base.deadline_ns);
     } while (rc == 0 && attempt->events);
     if (rc == 0 && !attempt->result && my->refusal)
-        return db_fail(&my->base, -SKEIN_EIDENTITY, "%s", my->refusal);
+        return refuse_server(my, my->refusal);
     return rc == 0 && !attempt->result ? fail_login(my) : rc;
 }
 
@@ -326,7 +336,7 @@ connect_host(struct mariadb *my, const struct db_url *url)
     /* Check that TLS is in use, because without certificate verification the library silently falls
      * back to plain text. */
     if (my->requires_tls && !my->tls)
-        return db_fail(db, -SKEIN_EIDENTITY, "sslmode asks for TLS, but the server has none");
+        return refuse_server(my, "sslmode asks for TLS, but the server has none");
     const char *target = db_url_param(url, "target_session_attrs");
     bool read_only = false;
     rc = db_mysql_identify(my, &read_only);

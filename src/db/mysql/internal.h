@@ -30,9 +30,10 @@ struct mariadb_column {
 struct mariadb {
     struct skein_db base;
     MYSQL *conn;
-    bool tls;          /* in use; while connecting, it may come to be */
-    bool requires_tls; /* otherwise the server may decline it */
-    bool is_oracle;    /* the server is Oracle's MySQL */
+    bool tls;                 /* in use; while connecting, it may come to be */
+    bool requires_tls;        /* otherwise the server may decline it */
+    bool verifies_by_default; /* the host is beyond loopback, and the URL has no sslmode */
+    bool is_oracle;           /* the server is Oracle's MySQL */
     /* The server runs init_connect for each login, and not for a reset. */
     bool has_init_connect;
     bool is_translated; /* its messages are not in English by default */

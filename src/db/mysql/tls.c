@@ -125,8 +125,9 @@ db_mysql_set_tls(struct mariadb *my, const struct db_url *url, const char *host)
 {
     const char *mode = db_url_param(url, "sslmode"), *ca = db_url_param(url, "sslrootcert");
     const char *cert = db_url_param(url, "sslcert"), *key = db_url_param(url, "sslkey");
+    my->verifies_by_default = !mode && host && !db_url_is_loopback(host);
     if (!mode)
-        mode = ca || cert || key ? "verify-full" : "prefer";
+        mode = ca || cert || key || my->verifies_by_default ? "verify-full" : "prefer";
     const my_bool yes = 1, verifies = strcmp(mode, "verify-full") == 0 ? 1 : 0;
     bool prefers = strcmp(mode, "prefer") == 0;
     my->requires_tls = verifies || strcmp(mode, "require") == 0;

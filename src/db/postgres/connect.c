@@ -2,6 +2,7 @@
 /* Connecting to PostgreSQL, and cancelling a statement over a second connection. */
 #include <dlfcn.h>
 #include <pthread.h>
+#include <pwd.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +12,8 @@
 #include "core/backend/thread.h"
 #include "core/io/work.h"
 #include "db/postgres/internal.h"
+#include "db/url.h"
+#include "net/authorities.h"
 #include "skein/file.h"
 #include "skein/shard.h"
 
@@ -27,12 +30,59 @@ on_notice(void *arg, const PGresult *notice)
 struct attempt {
     struct postgres *pg;
     struct postgres_hosts hosts;
-    const char *sslmode;           /* in place of libpq's default; or NULL */
-    struct skein_db_error refusal; /* see db_keep_refusal */
-    bool stalled;                  /* the current host has used up its time, or has failed */
-    char current[512];             /* its name, address and port */
+    bool url_has_mode, url_has_authority;
+    const char *sslmode, *sslrootcert; /* in place of libpq's defaults; or NULL */
+    struct skein_db_error refusal;     /* see db_keep_refusal */
+    bool stalled;                      /* the current host has used up its time, or has failed */
+    char current[512];                 /* its name, address and port */
     uint64_t host_deadline_ns;
 };
+
+/* Whether libpq finds the file of authorities that it uses without sslrootcert. */
+static bool
+has_own_authorities(void)
+{
+    struct passwd entry, *found = NULL;
+    char buffer[1024], path[4096];
+    const char *home = getenv("HOME");
+    if (!home || !*home) {
+        getpwuid_r(geteuid(), &entry, buffer, sizeof(buffer), &found);
+        home = found ? found->pw_dir : "";
+    }
+    snprintf(path, sizeof(path), "%s/.postgresql/root.crt", home);
+    return access(path, F_OK) == 0;
+}
+
+/*
+ * libpq's default mode, prefer, accepts any certificate and goes on without TLS. Replace it if the
+ * URL names an authority, or if a host is beyond loopback. libpq has one mode for all hosts.
+ *
+ * The hosts and the mode may also come from the environment or a service file. libpq merges those
+ * only when it begins to connect, so begin with an option that stops it before it uses the network.
+ */
+static int
+choose_tls(struct attempt *attempt)
+{
+    const char *const keys[] = {"dbname", "password", "target_session_attrs", NULL};
+    const char *const values[] = {attempt->pg->base.url, "unused", "invalid", NULL};
+    PGconn *merged = PQconnectStartParams(keys, values, 1);
+    PQconninfoOption *options = PQconninfo(merged);
+    if (!options) {
+        PQfinish(merged);
+        return -SKEIN_ENOMEM;
+    }
+    const char *mode = postgres_option(options, "sslmode"), *file = getenv("SSL_CERT_FILE");
+    bool is_chosen =
+        attempt->url_has_mode || getenv("PGSSLMODE") || (mode && strcmp(mode, "prefer") != 0);
+    if (!is_chosen && (attempt->url_has_authority || !postgres_hosts_are_local(merged)))
+        mode = attempt->sslmode = "verify-full";
+    if (mode && strcmp(mode, "verify-full") == 0 && !postgres_option(options, "sslrootcert") &&
+        !has_own_authorities())
+        attempt->sslrootcert = file && *file ? file : net_authorities_file();
+    PQconninfoFree(options);
+    PQfinish(merged);
+    return 0;
+}
 
 /* Even libpq's non-blocking calls resolve names, read files and derive keys while they connect, so
  * each step runs on a helper thread. libpq cannot be told to leave a host, so after a stall it
@@ -47,6 +97,8 @@ connect_step(void *arg)
         return PQconnectPoll(pg->conn);
     if (pg->conn && !postgres_hosts_skip(&attempt->hosts, pg->conn))
         return -SKEIN_ETIMEDOUT;
+    if (!pg->conn && choose_tls(attempt) < 0)
+        return -SKEIN_ENOMEM;
     PQfinish(pg->conn);
     attempt->stalled = false;
     /* Later entries win, so the URL can override the encoding. */
@@ -57,11 +109,12 @@ connect_step(void *arg)
                                 "hostaddr",
                                 "port",
                                 "sslmode",
+                                "sslrootcert",
                                 "options",
                                 NULL};
     const char *const values[] = {
-        "skein",      "UTF8",           pg->base.url,      hosts->names, hosts->addresses,
-        hosts->ports, attempt->sslmode, pg->login_options, NULL};
+        "skein",      "UTF8",           pg->base.url,         hosts->names,      hosts->addresses,
+        hosts->ports, attempt->sslmode, attempt->sslrootcert, pg->login_options, NULL};
     pg->conn = PQconnectStartParams(keys, values, 1);
     if (!pg->conn)
         return -SKEIN_ENOMEM;
@@ -88,15 +141,6 @@ has_raw_password(const char *url)
     return at < path || at[strcspn(at, ":/?")] == ':' || at[strcspn(at, "/?")] == '/';
 }
 
-static bool
-has_option(const PQconninfoOption *options, const char *keyword)
-{
-    for (; options && options->keyword; options++)
-        if (strcmp(options->keyword, keyword) == 0)
-            return options->val && *options->val;
-    return false;
-}
-
 /* libpq quotes the offending text, which may be the password or the whole URL. */
 static int
 read_url(struct attempt *attempt)
@@ -108,9 +152,8 @@ read_url(struct attempt *attempt)
             "malformed PostgreSQL URL: in a name or password, write @ as %%40 and / as %%2F");
     char *why = NULL;
     PQconninfoOption *parsed = PQconninfoParse(db->url, &why);
-    /* libpq's default mode would go on in plaintext if the certificate failed the check. */
-    if (has_option(parsed, "sslrootcert") && !has_option(parsed, "sslmode"))
-        attempt->sslmode = "verify-full";
+    attempt->url_has_mode = postgres_option(parsed, "sslmode") != NULL;
+    attempt->url_has_authority = postgres_option(parsed, "sslrootcert") != NULL;
     PQconninfoFree(parsed);
     if (parsed)
         return 0;
@@ -133,6 +176,12 @@ find_state(const char *text, char out_state[6])
             snprintf(out_state, 6, "%.5s", at + 3);
 }
 
+static bool
+is_about_tls(const char *text)
+{
+    return strstr(text, "certificate") || strstr(text, "SSL was required");
+}
+
 static int
 code_of_failure(PGconn *conn, const char *state, const char *text)
 {
@@ -143,8 +192,7 @@ code_of_failure(PGconn *conn, const char *state, const char *text)
     /* libpq's own errors have no state, and PgBouncer has one state for all of its errors. */
     if (state[0] && strcmp(state, "08P01") != 0)
         return -SKEIN_EREFUSED;
-    if (strstr(text, "certificate") || strstr(text, "SSL was required") ||
-        strstr(text, "authentication failed"))
+    if (is_about_tls(text) || strstr(text, "authentication failed"))
         return -SKEIN_EIDENTITY;
     if (strstr(text, "no more connections allowed"))
         return -SKEIN_EBUSY;
@@ -154,8 +202,9 @@ code_of_failure(PGconn *conn, const char *state, const char *text)
 }
 
 static int
-explain_failure(struct postgres *pg)
+explain_failure(const struct attempt *attempt)
 {
+    struct postgres *pg = attempt->pg;
     struct skein_db *db = &pg->base;
     const char *text = PQerrorMessage(pg->conn);
     char state[6];
@@ -165,6 +214,11 @@ explain_failure(struct postgres *pg)
     char *source_location = strstr(db->error.text, " LOCATION:");
     if (source_location)
         *source_location = 0;
+    if (attempt->sslmode && !attempt->url_has_authority && !state[0] && is_about_tls(text)) {
+        char cause[sizeof(db->error.text)];
+        memcpy(cause, db->error.text, sizeof(cause));
+        db_fail(db, code, "%.300s; " DB_URL_TLS_ADVICE, cause);
+    }
     return code;
 }
 
@@ -198,7 +252,7 @@ static int
 leave_failed_host(struct attempt *attempt)
 {
     int64_t timeout_s;
-    int rc = explain_failure(attempt->pg);
+    int rc = explain_failure(attempt);
     if (!db_tries_next_host(rc) || postgres_hosts_read(attempt->pg->conn, &timeout_s) <= 1)
         return rc;
     db_keep_refusal(&attempt->pg->base, rc, &attempt->refusal);

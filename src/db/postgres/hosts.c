@@ -4,6 +4,7 @@
 
 #include "db/number.h"
 #include "db/postgres/internal.h"
+#include "db/url.h"
 
 /* The lists are walked in step. A single port is that of every host. */
 struct walk {
@@ -12,8 +13,8 @@ struct walk {
     const char *name, *address, *port;
 };
 
-static char *
-value_of(PQconninfoOption *options, const char *keyword)
+char *
+postgres_option(PQconninfoOption *options, const char *keyword)
 {
     for (; options && options->keyword; options++)
         if (strcmp(options->keyword, keyword) == 0)
@@ -26,9 +27,9 @@ walk_hosts(PGconn *conn)
 {
     PQconninfoOption *options = PQconninfo(conn);
     return (struct walk){.options = options,
-                         .names = value_of(options, "host"),
-                         .addresses = value_of(options, "hostaddr"),
-                         .ports = value_of(options, "port"),
+                         .names = postgres_option(options, "host"),
+                         .addresses = postgres_option(options, "hostaddr"),
+                         .ports = postgres_option(options, "port"),
                          .port = ""};
 }
 
@@ -56,17 +57,31 @@ size_t
 postgres_hosts_read(PGconn *conn, int64_t *out_timeout_s)
 {
     struct walk walk = walk_hosts(conn);
-    const char *timeout = value_of(walk.options, "connect_timeout");
+    const char *timeout = postgres_option(walk.options, "connect_timeout");
     if (!timeout || !db_parse_int(timeout, strlen(timeout), out_timeout_s))
         *out_timeout_s = 0;
     /* libpq does not tell in which order it has shuffled the hosts, so any may still be left. */
-    const char *order = value_of(walk.options, "load_balance_hosts");
+    const char *order = postgres_option(walk.options, "load_balance_hosts");
     bool is_shuffled = order && strcmp(order, "random") == 0;
     size_t count = 0;
     while (next_host(&walk))
         count += count > 0 || is_shuffled || is_current(&walk, conn);
     PQconninfoFree(walk.options);
     return count;
+}
+
+bool
+postgres_hosts_are_local(PGconn *conn)
+{
+    struct walk walk = walk_hosts(conn);
+    bool are_local = true;
+    while (next_host(&walk)) {
+        const char *host = walk.address[0] ? walk.address : walk.name;
+        bool is_unix_socket = !host[0] || host[0] == '/' || host[0] == '@';
+        are_local &= is_unix_socket || db_url_is_loopback(host);
+    }
+    PQconninfoFree(walk.options);
+    return are_local;
 }
 
 static void

@@ -82,6 +82,10 @@ struct postgres_hosts {
 };
 
 /* hosts.c */
+/* postgres_option - the value of @keyword, or NULL if it is absent or empty. */
+char *postgres_option(PQconninfoOption *options, const char *keyword);
+/* postgres_hosts_are_local - whether each host of @conn is a Unix socket or on loopback. */
+bool postgres_hosts_are_local(PGconn *conn);
 /*
  * postgres_hosts_read - return the most hosts that @conn has left to try, including the current
  * one, and store its connect_timeout, or 0, in @out_timeout_s.
