@@ -14,6 +14,7 @@
 
 #include "base/units.h"
 #include "cluster/partition/operator.h"
+#include "base/sometimes.h"
 #include "replica/snapshot/backup.h"
 #include "skein/call.h"
 #include "skein/fiber.h"
@@ -565,6 +566,22 @@ save(struct site *site, struct saved *saved, unsigned index)
         saved->most[i] = acknowledged[i] + 1; /* one write may be in flight */
 }
 
+static bool
+stall_between_captures(struct sometimes_site *site)
+{
+    return strcmp(site->name, "backup.captures_apart") == 0;
+}
+
+/* Only locks keep the writer from going on between the two halves of this backup. */
+static void
+save_with_stall(struct site *site, struct saved *saved, unsigned index)
+{
+    bool (*hook)(struct sometimes_site *) = sometimes_hook;
+    sometimes_hook = stall_between_captures;
+    save(site, saved, index);
+    sometimes_hook = hook;
+}
+
 static void
 save_another(void *arg)
 {
@@ -597,15 +614,14 @@ expect_restored(struct site *site, const struct saved *saved)
                 open_site(site, ALONE "%s --cluster restored --peer-listen 10.0.0.1:7102", dir)))
         return;
     expect_all(site, saved->least, saved->most);
-    if (has_transactions)
-        expect_one_instant(site);
+    expect_one_instant(site);
     skein_node_close(site->node);
 }
 
 static void
 split_body(struct site *site, uint32_t number)
 {
-    static struct saved saved[6];
+    static struct saved saved[7];
     struct skein_partitions_status status = {0};
     if (!opened(site,
                 open_site(site, "--node %u " THREE " --data a --command-timeout-ms 30s", number)))
@@ -648,6 +664,7 @@ split_body(struct site *site, uint32_t number)
     CHECK(&check, skein_spawn(&others, "overlap", save_another, site, SKEIN_STACK_LARGE) == 0);
     save(site, &saved[5], 5);
     skein_scope_join(&others);
+    save_with_stall(site, &saved[6], 6);
     writer.stops = true;
     skein_scope_join(&scope);
 
@@ -657,7 +674,7 @@ split_body(struct site *site, uint32_t number)
     expect_sums(partitions);
     others_may_close = true;
     skein_node_close(site->node);
-    for (unsigned i = 0; i < 6; i++)
+    for (unsigned i = 0; i < 7; i++)
         expect_restored(site, &saved[i]);
 }
 

@@ -355,8 +355,8 @@ int
 txn_recovery_start(struct txn_coordinator *coordinator, struct replica *replica,
                    struct skein_scope *scope)
 {
-    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
-    if (!ops->txn_edition && !ops->outbox_edition)
+    /* Without transactions, there are still the locks of a backup whose node has failed. */
+    if (!replica->host->options.machine_ops->blocker)
         return 0;
     struct recovery *recovery = mem_alloc(sizeof(*recovery));
     *recovery = (struct recovery){coordinator, replica};

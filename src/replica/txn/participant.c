@@ -38,6 +38,8 @@
 #define KEPT_BYTES_MAX ((size_t)16 << 10)
 /* The blocker of a command that waits for replica/pruning.h, and not for a transaction. */
 #define PRUNING_BLOCKER UINT64_MAX
+/* The first log edition in which a service without transactions takes the locks of a backup. */
+#define BACKUP_LOCKS_EDITION REPLICA_EDITION_TRIALS
 
 static struct txn_locks *
 locks_of(const struct replica *replica)
@@ -86,16 +88,24 @@ suits_backup(const struct txn_request *request)
     return lock.hash == TXN_ALL && !lock.is_exclusive;
 }
 
+/* Whether a service takes the locks of a backup, which it needs even without transactions: a
+ * message, or a client's next write, may depend on a write to another partition. */
+static bool
+locks_for_backups(const struct replica *replica)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    return has_edition(replica, ops->outbox_edition) ||
+           (ops->upgrade && ops->blocker && replica->edition.log >= BACKUP_LOCKS_EDITION);
+}
+
 bool
 txn_decode(const struct replica *replica, struct bytes command, struct txn_request *out_request)
 {
     const struct replica_machine_ops *ops = replica->host->options.machine_ops;
     bool has_transactions = has_edition(replica, ops->txn_edition);
-    if (!txn_is_request(command) ||
-        !(has_transactions || has_edition(replica, ops->outbox_edition)) ||
+    if (!txn_is_request(command) || !(has_transactions || locks_for_backups(replica)) ||
         !txn_request_decode(body_of(command), out_request))
         return false;
-    /* Messages pass between partitions, so their backups need locks even without transactions. */
     if (!has_transactions && (!suits_backup(out_request) || mutation_on(MUTATION_OUTBOX_UNLOCKED)))
         return false;
     return !(out_request->flags & TXN_TIMED) || has_edition(replica, ops->txn_time_edition);

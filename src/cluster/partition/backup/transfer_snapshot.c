@@ -284,7 +284,7 @@ transfer_fetch_snapshot(struct transfer_fetch *fetch, uint8_t parts, uint8_t fir
             failed = snapshot->sources[(size_t)snapshot->failed * COPY_COUNT];
             transfer_snapshot_close(fetch);
         }
-        /* An edition without transactions cannot hold the partitions, so take them one by one. */
+        /* An edition without locks cannot hold the partitions, so take them one by one. */
         if (rc == -SKEIN_EFORMAT)
             return 0;
         if (fetch->why[0] || skein_cancelled())
