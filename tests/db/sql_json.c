@@ -43,6 +43,10 @@ rows_as_json(void)
                                  patient()),
           -SKEIN_ENOTFOUND);
     EQUAL(error.code, -SKEIN_ENOTFOUND);
+    EQUAL(skein_db_pool_json_rows(pool, &json, "bad", "SELECT a.id, b.n, b.id FROM t a, t b", NULL,
+                                  0, &error, patient()),
+          -SKEIN_EINVALID);
+    MUST(strstr(error.text, "named \"id\""));
     EQUAL(skein_db_pool_json_rows(pool, &json, "all", select, PARAMS(skein_db_int(0)), NULL,
                                   patient()),
           2);

@@ -14,6 +14,8 @@ struct output {
     bool is_single;
     bool has_row;
     int failure;
+    char repeated[64]; /* with -SKEIN_EINVALID, the name that two columns have */
+    bool has_repeated;
 };
 
 /* Writes a timestamp in the form of RFC 3339. Servers send 2026-11-20 21:00:00.5+01, which lacks
@@ -149,12 +151,30 @@ write_value(struct skein_json *json, const char *key, const struct skein_db_valu
     return 0;
 }
 
+/* A client would keep only one of two columns with the same name, such as the ids of a join. */
+static void
+check_names(struct output *out, const struct skein_db *db)
+{
+    for (size_t i = 1; i < db->column_count; i++) {
+        for (size_t j = 0; j < i; j++) {
+            if (strcmp(db->names[i], db->names[j]) != 0)
+                continue;
+            snprintf(out->repeated, sizeof(out->repeated), "%s", db->names[i]);
+            out->has_repeated = true;
+            out->failure = -SKEIN_EINVALID;
+            return;
+        }
+    }
+}
+
 static void
 write_row(void *arg, const struct skein_db *db)
 {
     struct output *out = arg;
     if (out->is_single && out->has_row)
         return;
+    if (!out->has_row)
+        check_names(out, db);
     out->has_row = true;
     skein_json_object(out->json, out->is_single ? out->key : NULL);
     for (size_t i = 0; i < db->column_count && out->failure == 0; i++)
@@ -181,7 +201,12 @@ write_result(struct skein_db *db, struct skein_db_pool *pool, struct output *out
     if (rc == 0 && out->is_single)
         rc = failure_forget(db_error_set(out_error, -SKEIN_ENOTFOUND, "the statement has no row"));
     if (rc >= 0 && out->failure < 0) {
-        const char *text = "the statement has run, but one of its arrays cannot be written as JSON";
+        char text[192] = "the statement has run, but one of its arrays cannot be written as JSON";
+        if (out->has_repeated)
+            snprintf(text, sizeof(text),
+                     "the statement has run, but two of its columns are named \"%s\"; rename one "
+                     "with AS",
+                     out->repeated);
         rc = failure_record(db_error_set(out_error, out->failure, "%s", text),
                             FAILURE_MAY_HAVE_ACTED, "database: %s", text);
     }
