@@ -23,7 +23,7 @@ KV_EXEC_COMMAND(xack)
             kv_stream_parse_id(argv[i], 0, &id) && kv_stream_remove_pending(&stream, &group, id);
     if (valid)
         kv_exec_integer(exec, count);
-    kv_stream_close(&stream, NULL);
+    kv_stream_close_group(&stream, argv[2]);
 }
 
 struct claim {

@@ -411,12 +411,14 @@ serve(struct kv_exec *exec, const struct read *read, const struct stream_id *aft
     for (uint32_t i = 0; i < read->key_count; i++) {
         if (!kv_stream_open(&stream, exec->keys, read->keys[i]))
             continue;
-        if (read->group)
+        if (read->group) {
             served += read_in_group(exec, read, &stream,
                                     kv_exec_is(read->ids[i], ">") ? NULL : &after[i], &idle);
-        else
+            kv_stream_close_group(&stream, *read->group);
+        } else {
             served += read_alone(exec, read, &stream, after[i]);
-        kv_stream_close(&stream, NULL);
+            kv_stream_close(&stream, NULL);
+        }
     }
     mem_free(idle.entries);
     /* An entry that XNACK has released counts as delivered at time 0, so CLAIM takes it unless the

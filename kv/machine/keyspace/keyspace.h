@@ -97,6 +97,8 @@ struct keyspace_observer {
     /* A blocking command found nothing, and its client now waits. */
     void (*blocked)(struct keyspace_observer *observer, const struct keyspace_waiter *waiter);
     void (*unblocked)(struct keyspace_observer *observer, uint64_t id);
+    /* During `changed`, the consumer group to which the change of a stream is confined, or NULL. */
+    const struct kv_arg *only_group;
 };
 
 struct keyspace_db {

@@ -86,6 +86,17 @@ kv_stream_close(struct kv_stream *stream, const char *event)
     kv_object_close_with(&stream->object, 't', event);
 }
 
+void
+kv_stream_close_group(struct kv_stream *stream, struct kv_arg group)
+{
+    struct keyspace_observer *observer = stream->object.keys->observer;
+    if (observer)
+        observer->only_group = &group;
+    kv_stream_close(stream, NULL);
+    if (observer)
+        observer->only_group = NULL;
+}
+
 static size_t
 put_number(uint8_t *to, uint8_t tag, uint64_t value)
 {

@@ -103,6 +103,9 @@ bool kv_stream_id_step(struct stream_id *id, bool up);
 bool kv_stream_open(struct kv_stream *stream, struct keyspace *keys, struct kv_arg key);
 void kv_stream_create(struct kv_stream *stream, struct keyspace *keys, struct kv_arg key);
 void kv_stream_close(struct kv_stream *stream, const char *event);
+/* kv_stream_close_group - close a stream in which at most the rows of @group have changed. The
+ * clients that wait for it in other ways are then left alone. */
+void kv_stream_close_group(struct kv_stream *stream, struct kv_arg group);
 
 static inline bool
 kv_stream_exists(const struct kv_stream *stream)

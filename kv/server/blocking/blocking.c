@@ -19,18 +19,36 @@ kv_blocking_find(struct kv_blocking *blocking, uint64_t id)
     return hash_table_find(&blocking->waiters, id, NULL);
 }
 
+static uint64_t
+group_hash_of(struct kv_arg key, struct kv_arg group)
+{
+    uint64_t hash = kv_keyspace_hash(key);
+    return group.count ? kv_keyspace_mix(hash) ^ kv_keyspace_hash(group) : hash;
+}
+
+static struct kv_queue *
+find_queue(struct kv_blocking *blocking, uint8_t db, enum kv_type type, struct kv_arg key,
+           struct kv_arg group)
+{
+    uint64_t hash = group_hash_of(key, group);
+    struct kv_queue *queue = NULL;
+    while ((queue = hash_table_find(&blocking->groups, hash, queue)))
+        if (queue->db == db && queue->type == type && kv_exec_same(queue->key, key) &&
+            kv_exec_same(queue->group, group))
+            break;
+    return queue;
+}
+
 static struct kv_queue *
 queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, struct kv_arg key)
 {
-    uint64_t hash = kv_keyspace_hash(key);
-    struct kv_queue *queue = NULL;
     struct kv_arg group = wanted->group;
-    while ((queue = hash_table_find(&blocking->queues, hash, queue)))
-        if (queue->db == wanted->db && queue->type == wanted->type &&
-            kv_exec_same(queue->key, key) && kv_exec_same(queue->group, group))
-            return queue;
+    struct kv_queue *queue = find_queue(blocking, wanted->db, wanted->type, key, group);
+    if (queue)
+        return queue;
     queue = mem_alloc(sizeof(*queue) + key.count + group.count);
-    *queue = (struct kv_queue){.hash = hash,
+    *queue = (struct kv_queue){.hash = kv_keyspace_hash(key),
+                               .group_hash = group_hash_of(key, group),
                                .db = wanted->db,
                                .type = wanted->type,
                                .key = {queue->data, key.count},
@@ -42,6 +60,7 @@ queue_for(struct kv_blocking *blocking, const struct keyspace_waiter *wanted, st
     list_init(&queue->places);
     list_init(&queue->adopted_places);
     hash_table_add(&blocking->queues, queue);
+    hash_table_add(&blocking->groups, queue);
     return queue;
 }
 
@@ -87,6 +106,7 @@ dequeue(struct kv_waiter *waiter)
         }
         skein_assert(list_is_empty(&queue->adopted_places));
         hash_table_remove(&blocking->queues, queue);
+        hash_table_remove(&blocking->groups, queue);
         list_remove(&queue->changed_link);
         mem_free(queue);
     }
@@ -236,6 +256,13 @@ on_changed(struct keyspace_observer *observer, uint8_t db, const struct kv_arg *
     if (!key) {
         hash_table_for_each (struct kv_queue, queue, &blocking->queues)
             note_change(blocking, queue);
+        return;
+    }
+    /* Otherwise each read of a group would make all the stream's other groups look at it. */
+    if (observer->only_group) {
+        struct kv_queue *own = find_queue(blocking, db, KV_STREAM, *key, *observer->only_group);
+        if (own)
+            note_change(blocking, own);
         return;
     }
     uint64_t hash = kv_keyspace_hash(*key);
@@ -407,6 +434,7 @@ release(struct kv_blocking *blocking)
     skein_assert(blocking->waiters.count == 0 && blocking->queues.count == 0);
     hash_table_deinit(&blocking->waiters);
     hash_table_deinit(&blocking->queues);
+    hash_table_deinit(&blocking->groups);
     mem_free(blocking);
 }
 
@@ -443,6 +471,7 @@ kv_blocking_open(struct keyspace *keys)
     blocking->observer = (struct keyspace_observer){on_changed, on_blocked, on_unblocked};
     blocking->keys = keys;
     blocking->queues = HASH_TABLE_OF(struct kv_queue, link, hash, 0);
+    blocking->groups = HASH_TABLE_OF(struct kv_queue, group_link, group_hash, 0);
     blocking->waiters = HASH_TABLE_OF(struct kv_waiter, id_link, id, 0);
     blocking->refs = 1;
     list_init(&blocking->others);

@@ -16,8 +16,8 @@ struct kv_supply {
 
 /* Those who wait for the same thing: a list, a sorted set, or a stream through one group. */
 struct kv_queue {
-    struct skein_list link;
-    uint64_t hash; /* of the key alone */
+    struct skein_list link, group_link;
+    uint64_t hash, group_hash; /* of the key alone, and of the key with the group */
     struct skein_list places, adopted_places;
     struct skein_list changed_link;
     uint64_t changed_ns; /* when its key or its waiters last changed */
@@ -49,6 +49,7 @@ struct kv_blocking {
     uint64_t other_place_count;
     uint64_t entered_count, round_count;
     struct hash_table queues;  /* by their keys; one command can name a million keys */
+    struct hash_table groups;  /* the same queues, by key and group */
     struct hash_table waiters; /* by their ids */
 };
 

@@ -391,6 +391,37 @@ cold_table(void)
     EXPECT(is_released_when_cold(ID(3, 1), now_ns + GRACE_NS));
 }
 
+static struct kv_waiter *
+block_in_group(uint32_t number, const char *group)
+{
+    struct keyspace_waiter wanted = wanting(ID(OWN_NODE, number), KV_STREAM, 1, 0);
+    wanted.group = kv_arg_of(group);
+    apply_attempt(wanted);
+    struct kv_waiter *waiter = adopt_wanted(wanted);
+    EXPECT(kv_blocking_dispatch(waiter, 1) == SKEIN_NEVER && !waiter->has_turn);
+    return waiter;
+}
+
+/* What one group does concerns only its own consumers, and a new entry concerns everybody. */
+static void
+several_groups(void)
+{
+    call("xgroup create q a 0 mkstream");
+    call("xadd q 1-1 f v");
+    call("xgroup create q b $");
+    struct kv_waiter *other = block_in_group(1, "b"), *reader = block(2, KV_NONE);
+    call("xreadgroup group a c streams q >");
+    struct kv_waiter *own = block_in_group(3, "a");
+    call("xack q a 1-1");
+    EXPECT(own->must_dispatch && !other->must_dispatch && !reader->has_turn);
+    (void)kv_blocking_dispatch(own, 1);
+    call("xadd q 2-1 f v");
+    EXPECT(own->must_dispatch && other->must_dispatch && reader->has_turn);
+    (void)kv_blocking_dispatch(own, 1);
+    (void)kv_blocking_dispatch(other, 1);
+    EXPECT(own->has_turn && other->has_turn);
+}
+
 static int
 fixture_main(void *arg)
 {
@@ -410,6 +441,7 @@ turns(void **state)
 {
     static void (*const bodies[])(void) = {own_clients,
                                            consumers,
+                                           several_groups,
                                            readers,
                                            turn_of_another_node,
                                            timeouts_of_other_nodes,
