@@ -43,7 +43,11 @@ struct kv_exec {
     struct kv_arg rules;            /* the client's access rules (struct kv_context) */
     struct kv_scripting *scripting; /* NULL within a script */
     uint64_t waiter; /* the id of a client that can wait, or 0 if the command must not block */
+    struct kv_loans *loans; /* NULL unless a query's caller takes long values as loans */
 };
+
+/* An upper bound on the bytes that RESP puts before and after a bulk string. */
+#define KV_BULK_FRAME_BYTES 32
 
 /* kv_exec_run - execute one command of a valid arity in the database exec->keys->db. */
 void kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct kv_arg *argv,

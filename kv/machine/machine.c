@@ -12,6 +12,7 @@
 #include "kv/machine/exec.h"
 #include "kv/machine/keyspace/rows.h"
 #include "kv/machine/types/fields.h"
+#include "kv/machine/loans.h"
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/scripting.h"
@@ -160,14 +161,14 @@ refuse_read(struct kv_exec *exec, size_t reply_start)
 {
     exec->keys->failure = 0;
     if (exec->out)
-        exec->out->count = reply_start;
+        kv_exec_rewind(exec, reply_start);
     kv_exec_error(exec, KV_REPLY_NO_ROOM);
 }
 
 /* Runs the commands, and stops with -SKEIN_EPROTO at the first that cannot be decoded. */
 static int
 run_batch(struct machine *machine, const struct replica_command *command, struct wire_writer *reply,
-          bool may_write)
+          bool may_write, struct kv_loans *loans)
 {
     struct kv_batch_reader reader;
     uint32_t argc;
@@ -190,7 +191,8 @@ run_batch(struct machine *machine, const struct replica_command *command, struct
                            .is_logged = may_write,
                            .scripting = machine->scripting,
                            .out = reply,
-                           .out_bytes_max = start + reader.limits.reply_bytes_max};
+                           .out_bytes_max = start + reader.limits.reply_bytes_max,
+                           .loans = loans};
     bool may_refuse = !may_write && !machine->keys.failure;
     if (may_refuse && kv_room_is_limited(machine->keys.room))
         kv_machine_limit_query(&exec, start);
@@ -266,7 +268,7 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     int rc = check_batch(machine, command->data);
     if (rc == -SKEIN_EFORMAT)
         machine->unread = command->data.data[0];
-    else if (rc < 0 || run_batch(machine, command, reply, true) < 0)
+    else if (rc < 0 || run_batch(machine, command, reply, true, NULL) < 0)
         reply_unreadable(reply);
     if (machine->watcher)
         machine->watcher->after_batch(machine->watcher);
@@ -290,6 +292,20 @@ kv_machine_apply(void *opaque, const struct replica_command *command, struct wir
     }
 }
 
+/* The tap gets the reply as the client will. */
+static __attribute__((cold)) void
+show_answer(struct machine *machine, uint64_t expected, const struct replica_command *command,
+            struct bytes reply, const struct kv_loans *loans)
+{
+    struct wire_writer whole = {0};
+    if (loans && kv_loans_are_in(loans, reply)) {
+        kv_loans_fill(loans, reply, &whole);
+        reply = bytes_borrow(whole.data, whole.count);
+    }
+    machine->tap->on_answer(machine->tap, &machine->keys, expected, command, reply);
+    wire_writer_deinit(&whole);
+}
+
 /* A query changes nothing, so it needs no check in advance: a malformed command is detected when
  * it is reached. */
 static void
@@ -303,7 +319,10 @@ query(struct machine *machine, const struct replica_command *command, struct wir
     uint64_t log_ms = machine->keys.time_ms; /* restored below, because KV_FETCH_AT changes it */
     machine->keys.locks = command->locks;
     machine->keys.query_ms = command->now_ms;
-    int rc = run_batch(machine, command, reply, false);
+    struct kv_loans *loans = kv_loans_begin(command->data, reply);
+    int rc = run_batch(machine, command, reply, false, loans);
+    if (loans && loans->count > 0)
+        wire_put_u8(reply, KV_LENT);
     machine->keys.query_ms = 0;
     machine->keys.locks = NULL;
     machine->keys.time_ms = log_ms;
@@ -315,7 +334,7 @@ query(struct machine *machine, const struct replica_command *command, struct wir
         return;
     }
     if (rc == 0 && tap && reply)
-        tap->on_answer(tap, &machine->keys, expected, command, reply_since(reply, start));
+        show_answer(machine, expected, command, reply_since(reply, start), loans);
     if (rc == 0)
         return;
     if (reply)

@@ -14,9 +14,7 @@
 #include "kv/compat/commands.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/cost/repeats.h"
-
-/* An upper bound on the bytes that RESP puts before and after a bulk string. */
-#define BULK_FRAME_BYTES 32
+#include "kv/machine/loans.h"
 
 static __attribute__((noinline)) bool
 is_refused_for_repeats(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc)
@@ -47,7 +45,7 @@ kv_exec_run(struct kv_exec *exec, const struct kv_command *command, const struct
     kv_compat_exec(exec, argv, argc);
     exec->keys->reading = false;
     if (exec->too_large && exec->out) {
-        exec->out->count = start;
+        kv_exec_rewind(exec, start);
         kv_exec_reply_too_large(exec);
     }
 }
@@ -106,12 +104,12 @@ kv_exec_bulk(struct kv_exec *exec, const void *data, size_t count)
     /* Only a read's size is checked here. A write has already passed kv_exec_return_fits. */
     if (!exec->out || exec->too_large)
         return;
-    if (exec->command->kind == KV_READ && kv_exec_room(exec) < count + BULK_FRAME_BYTES) {
+    if (exec->command->kind == KV_READ && kv_exec_room(exec) < count + KV_BULK_FRAME_BYTES) {
         exec->too_large = true;
         return;
     }
-    if (!spare_must_grow(exec->out, count + BULK_FRAME_BYTES) ||
-        grow_reply(exec, count + BULK_FRAME_BYTES))
+    if (!spare_must_grow(exec->out, count + KV_BULK_FRAME_BYTES) ||
+        grow_reply(exec, count + KV_BULK_FRAME_BYTES))
         kv_reply_bulk(exec->out, data, count);
 }
 
@@ -221,7 +219,7 @@ kv_exec_position(const struct kv_exec *exec)
 void
 kv_exec_array_at(struct kv_exec *exec, size_t reply_start, uint64_t count)
 {
-    uint8_t head[BULK_FRAME_BYTES];
+    uint8_t head[KV_BULK_FRAME_BYTES];
     if (!exec->out)
         return;
     size_t end = exec->out->count;

@@ -6,14 +6,15 @@
 #include "base/mem.h"
 #include "kv/command/command.h"
 #include "kv/machine/exec.h"
+#include "kv/machine/loans.h"
 
 static void
 reply_string(struct kv_exec *exec, struct keyspace_entry *entry)
 {
-    if (entry->type == KV_STRING)
-        kv_exec_bulk(exec, entry->value, entry->value_bytes);
-    else
+    if (entry->type != KV_STRING)
         kv_exec_null(exec);
+    else if (!exec->loans || !kv_exec_lend(exec, entry))
+        kv_exec_bulk(exec, entry->value, entry->value_bytes);
     kv_keyspace_entry_deinit(entry);
 }
 

@@ -6,10 +6,12 @@
 
 #include "base/bytes.h"
 #include "base/wire.h"
+#include "kv/server/conn/outgoing.h"
 #include "skein/fiber.h"
 
 struct kv_command;
 struct kv_conn;
+struct kv_server;
 
 /*
  * A connection's bytes, which flow in both directions at once:
@@ -22,6 +24,7 @@ struct kv_conn;
 struct kv_buffers {
     uint64_t query_bytes; /* held by input, transactions, watches and subscriptions */
     uint64_t reply_bytes; /* of all unsent replies */
+    bool has_sent_long_reply; /* see kv/server/conn/lent.h */
     /* Small buffers for commands. It is a stack because the last one used is in the CPU's cache. */
     uint32_t spare_count;
     struct skein_bytes_buf *spares[1024];
@@ -131,6 +134,9 @@ struct skein_bytes_buf *conn_buffer_command(struct kv_conn *conn, size_t bytes) 
 void conn_buffer_command_done(struct kv_conn *conn, struct bytes *command);
 void conn_buffer_deinit(struct kv_conn *conn);
 
+/* conn_output_charge - change what counts against the budget for replies. */
+void conn_output_charge(struct kv_server *server, uint64_t more, uint64_t less);
+
 /* These suspend, and return a negative code if the connection is broken. */
 
 /* conn_output_send - hand the pending replies to the sender. It waits only while the client is
@@ -138,14 +144,16 @@ void conn_buffer_deinit(struct kv_conn *conn);
 int conn_output_send(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* conn_output_send_last - the same, when no command is left to execute. */
 int conn_output_send_last(struct kv_conn *conn) SKEIN_MUST_CHECK;
+/* conn_output_send_lent - as conn_output_send, with @reply after the pending replies. It empties
+ * @reply, which is in its final form (lent.h). */
+int conn_output_send_lent(struct kv_conn *conn, struct kv_outgoing *reply) SKEIN_MUST_CHECK;
 /* conn_output_drain - wait until the fiber that sends replies has ended. It has ended even if the
  * result is an error. conn_output_flush - call conn_output_send, and then wait in the same way. */
 int conn_output_drain(struct kv_conn *conn) SKEIN_MUST_CHECK;
 int conn_output_flush(struct kv_conn *conn) SKEIN_MUST_CHECK;
 /* conn_output_write_pushes - write a subscriber's pushes to the stream. The send timeout applies to
  * each piece and not to the whole, so it ends only a client that has stopped reading. */
-int conn_output_write_pushes(struct kv_conn *conn, const uint8_t *data,
-                             size_t bytes) SKEIN_MUST_CHECK;
+int conn_output_write_pushes(struct kv_conn *conn, struct kv_outgoing *pushes) SKEIN_MUST_CHECK;
 /* conn_output_is_done_soon - whether the sender ends within a few milliseconds. */
 bool conn_output_is_done_soon(struct kv_conn *conn);
 

@@ -11,12 +11,14 @@
 #include "kv/lua/vm.h"
 #include "kv/server/local.h"
 #include "kv/server/access/acl_cache.h"
+#include "kv/server/conn/lent.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/shortage.h"
 #include "kv/server/write_target.h"
 #include "skein/error.h"
 #include "tests/support/clock_cases.h"
+#include "tests/support/kv_machine_fixture.h"
 
 #define KIB ((size_t)1 << 10)
 #define MIB ((uint64_t)1 << 20)
@@ -55,10 +57,10 @@ outbox(void)
         EXPECT(conn.killed == !rows[i].fits);
         EXPECT(server->pubsub.overflow_count == overflow_count + !rows[i].fits);
         EXPECT(take_warnings() == !rows[i].fits);
-        struct wire_writer taken = kv_conn_push_yield(&conn);
-        EXPECT(taken.count == (rows[i].fits ? rows[i].bytes : 0));
+        struct kv_outgoing taken = kv_conn_push_yield(&conn);
+        EXPECT(kv_outgoing_bytes(&taken) == (rows[i].fits ? rows[i].bytes : 0));
         EXPECT(server->pubsub.outbox_bytes == rows[i].others_bytes);
-        wire_writer_deinit(&taken);
+        kv_outgoing_deinit(&taken);
     }
     server->pubsub.outbox_bytes = 0;
     conn.subscriber = NULL;
@@ -225,7 +227,7 @@ evicts(const char *key, const char *victim)
 {
     const struct kv_arg argv[] = {ARG("get"), {(const uint8_t *)key, 1}};
     kv_tracking_note(&conn, kv_command_find(argv[0]), argv, 2);
-    struct wire_writer sent = kv_conn_push_yield(&conn);
+    struct wire_writer sent = kv_conn_push_yield(&conn).tail;
     bool is_so = victim ? sent.count > 3 && sent.data[sent.count - 3] == (uint8_t)victim[0]
                         : sent.count == 0;
     wire_writer_deinit(&sent);
@@ -408,6 +410,161 @@ watched_keys(void)
     }
 }
 
+/* Whether the client gets exactly @wanted, which is empty afterwards. */
+static bool
+receives(struct skein_stream *client, struct wire_writer *wanted)
+{
+    uint8_t got[512];
+    size_t at = 0;
+    for (ssize_t n; (n = skein_stream_read(client, got, sizeof(got), skein_deadline_in(MS_NS))) > 0;
+         at += (size_t)n)
+        if (at + (size_t)n > wanted->count || memcmp(got, wanted->data + at, (size_t)n) != 0)
+            return false;
+    bool is_all = at == wanted->count;
+    wire_writer_deinit(wanted);
+    return is_all;
+}
+
+/* Long messages exist once, but count for each subscriber, and keep their place among short ones.
+ */
+static void
+shared_messages(void)
+{
+    static uint8_t text[20 * KIB];
+    struct kv_conn slow = {.server = server};
+    struct skein_stream *ends[2];
+    struct wire_writer wanted = {0};
+    EXPECT(skein_stream_pipe(ends, 0) == 0 && kv_conn_push_open(&conn) == 0 &&
+           kv_conn_push_open(&slow) == 0 && kv_conn_push_pause(&slow) == 0);
+    skein_scope_init(&slow.scope);
+    conn.stream = ends[0];
+    server->options.send_timeout_ns = 1000 * MS_NS;
+    server->pubsub.outbox_bytes_max = 600 * KIB;
+    for (size_t i = 0; i < 75; i++) {
+        memset(text, 'a' + (int)i % 26, sizeof(text));
+        const struct kv_arg parts[] = {ARG("news"), {text, i % 3 ? sizeof(text) - i : i}};
+        struct bytes shared = {0};
+        uint64_t before = server->pubsub.outbox_bytes;
+        size_t begin = wanted.count;
+        kv_reply_array(&wanted, 2);
+        kv_reply_bulk(&wanted, parts[0].data, parts[0].count);
+        kv_reply_bulk(&wanted, parts[1].data, parts[1].count);
+        kv_conn_push_shared(&conn, parts, 2, &shared);
+        kv_conn_push_shared(&slow, parts, 2, &shared);
+        EXPECT(slow.killed || server->pubsub.outbox_bytes == before + 2 * (wanted.count - begin));
+        EXPECT(slow.killed || !(i % 3) || shared.buf->refs == 3);
+        bytes_unref(&shared);
+        if (i % 25 == 24)
+            EXPECT(receives(ends[1], &wanted));
+    }
+    EXPECT(slow.killed && take_warnings() == 1 && server->pubsub.outbox_bytes == 0);
+
+    /* A subscriber whose message cannot be queued is closed, and not left with a gap. */
+    struct bytes shared = bytes_copy(text, sizeof(text));
+    (void)mem_fail_at(1);
+    kv_conn_push_shared(&conn, &(struct kv_arg){text, sizeof(text)}, 1, &shared);
+    EXPECT(conn.killed && take_warnings() == 1 && server->pubsub.outbox_bytes == 0);
+    bytes_unref(&shared);
+    kv_conn_push_close(&conn);
+    kv_conn_push_close(&slow);
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+}
+
+static bool
+begins_with_error(struct bytes replies)
+{
+    return replies.count > 0 && replies.data[0] == '-';
+}
+
+/* Reads with loans, and appends the reply without them to @wanted. The query runs twice, as a
+ * replica may do. **Returns** the reply if it is whole. */
+static struct bytes
+read_lent(struct bench *bench, const char *first, const char *second, struct kv_outgoing *out_lent,
+          struct wire_writer *wanted)
+{
+    struct wire_writer batch = {0}, out = {0};
+    kv_batch_begin(&batch, &bench->limits);
+    bench_add_line(&batch, first);
+    bench_add_line(&batch, second);
+    struct replica_call call = kv_conn_call(&conn, false, bytes_copy(batch.data, batch.count));
+    kv_machine_ops.query(bench->machine, &(struct replica_command){.data = call.command}, wanted);
+    struct kv_loans *loans = kv_conn_ask_for_loans(&conn, &call);
+    for (int i = 0; i < 2; i++) {
+        out.count = 0;
+        kv_machine_ops.query(bench->machine, &(struct replica_command){.data = call.command}, &out);
+    }
+    call.reply = bytes_copy(out.data, out.count);
+    kv_conn_take_loans(&conn, loans, &call, begins_with_error, out_lent);
+    EXPECT(call.status == 0);
+    bytes_unref(&call.command);
+    wire_writer_deinit(&batch);
+    wire_writer_deinit(&out);
+    return call.reply;
+}
+
+/* A lent value is sent as it was read, whatever becomes of its key, and counts until then. */
+static void
+lent_values(void)
+{
+    static const char *const writes[] = {"setrange a 5 changed", "append a more", "set a short",
+                                         "setbit a 9 1",         "pexpire a 1",   "flushall"};
+    struct skein_stream *ends[2];
+    EXPECT(skein_stream_pipe(ends, 0) == 0);
+    conn.stream = ends[0];
+    for (size_t i = 0; i < BASE_COUNT_OF(writes); i++) {
+        struct bench bench = bench_open(NULL);
+        struct wire_writer wanted = {0};
+        struct kv_outgoing lent = {0};
+        (void)bench_call(&bench, i % 2 ? "setrange a 300000 x" : "setrange a 20000 x", false);
+        (void)bench_call(&bench, "set b -", false);
+        wire_put_raw(conn_buffer_out(&conn), "+A\r\n", 4);
+        wire_put_raw(&wanted, "+A\r\n", 4);
+        EXPECT(read_lent(&bench, "get a", "mget b a none a", &lent, &wanted).count == 0);
+        EXPECT(conn_output_send_lent(&conn, &lent) == 0);
+        wire_put_raw(conn_buffer_out(&conn), "+Z\r\n", 4);
+        wire_put_raw(&wanted, "+Z\r\n", 4);
+        EXPECT(conn_output_send(&conn) == 0 && server->buffers.reply_bytes == wanted.count);
+        EXPECT(bench_call(&bench, writes[i], false)[0] != '-');
+        bench_close(&bench);
+        EXPECT(receives(ends[1], &wanted) && conn_output_drain(&conn) == 0);
+        EXPECT(server->buffers.reply_bytes == 0);
+    }
+    skein_stream_close(ends[0]);
+    skein_stream_close(ends[1]);
+}
+
+/* A reply is whole, and as without loans, if it must be looked at or is over a limit. */
+static void
+refused_loans(void)
+{
+    static const struct {
+        const char *first, *second;
+        bool resp3, is_at_budget;
+    } rows[] = {{"get a", "llen a"},
+                {"get a", "get none", .resp3 = true},
+                {"get a", "mget a a a"},
+                {"mget a a a a", "get a"},
+                {"get a", "get a", .is_at_budget = true}};
+    struct bench bench = bench_open(NULL);
+    (void)bench_call(&bench, "setrange a 20000 x", false);
+    bench.limits.reply_bytes_max = 70000;
+    for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
+        struct wire_writer wanted = {0};
+        struct kv_outgoing lent = {0};
+        uint64_t held_bytes = rows[i].is_at_budget ? kv_server_reply_bytes_max(server) / 2 : 0;
+        conn.resp3 = rows[i].resp3;
+        server->buffers.reply_bytes = held_bytes;
+        struct bytes reply = read_lent(&bench, rows[i].first, rows[i].second, &lent, &wanted);
+        EXPECT(kv_outgoing_bytes(&lent) == 0 && server->buffers.reply_bytes == held_bytes);
+        EXPECT(reply.count == wanted.count && memcmp(reply.data, wanted.data, reply.count) == 0);
+        bytes_unref(&reply);
+        wire_writer_deinit(&wanted);
+    }
+    server->buffers.reply_bytes = 0;
+    bench_close(&bench);
+}
+
 static void
 note_close(void *out_is_closed)
 {
@@ -432,10 +589,24 @@ with_server(clock_case_fn *body)
 int
 main(void)
 {
-    static clock_case_fn *cases[] = {
-        outbox,       unauthenticated_clients, allowance, commands_per_second, error_codes,
-        arrival_time, pushes_after_replies,    recalls,   tracked_keys,        rows_without_memory,
-        settling,     script_editions,         lingering, slow_compilation,    harmless_gap,
-        watched_keys};
+    static clock_case_fn *cases[] = {outbox,
+                                     unauthenticated_clients,
+                                     allowance,
+                                     commands_per_second,
+                                     error_codes,
+                                     arrival_time,
+                                     pushes_after_replies,
+                                     recalls,
+                                     tracked_keys,
+                                     rows_without_memory,
+                                     settling,
+                                     script_editions,
+                                     lingering,
+                                     slow_compilation,
+                                     harmless_gap,
+                                     watched_keys,
+                                     shared_messages,
+                                     lent_values,
+                                     refused_loans};
     return CLOCK_CASES_RUN(cases, with_server);
 }

@@ -17,18 +17,6 @@ struct trip {
     uint64_t outbox_bytes_max;
 };
 
-static void
-join_writers(struct wire_writer *first, struct wire_writer second)
-{
-    if (first->count == 0) {
-        wire_writer_deinit(first);
-        *first = second;
-        return;
-    }
-    wire_put_raw(first, second.data, second.count);
-    wire_writer_deinit(&second);
-}
-
 /* ---- the other shard ---- */
 
 static int64_t
@@ -38,7 +26,7 @@ unload(void *arg)
     list_for_each (link, &trip->migrations) {
         struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
         migration->copy.server->pubsub.outbox_bytes_max = trip->outbox_bytes_max;
-        join_writers(&migration->push.arrived, migration->push.in_transit);
+        kv_outgoing_unpack(&migration->push.arrived, &migration->push.in_transit);
         /* The copy may not have begun yet, or have ended. */
         if (migration->push.is_taking)
             kv_conn_push_take(&migration->copy, &migration->push.arrived);
@@ -78,7 +66,8 @@ make_trip(struct kv_push_forwarder *push_forwarder)
                      migration->shard == push_forwarder->shard);
         trip.outbox_bytes_max = migration->conn->server->pubsub.outbox_bytes_max;
         migration->push.is_in_transit = true;
-        migration->push.in_transit = kv_conn_push_yield(migration->conn);
+        struct kv_outgoing pushes = kv_conn_push_yield(migration->conn);
+        migration->push.in_transit = kv_outgoing_pack(&pushes);
         list_push_back(&trip.migrations, link);
     }
     partition_on_shard(push_forwarder->shard, unload, &trip);
@@ -134,7 +123,8 @@ kv_migration_take_back_pushes(struct kv_migration *migration)
         (void)!skein_wait(&migration->wake, SKEIN_NEVER);
     if (migration->push.is_queued)
         list_remove(&migration->push.link);
-    join_writers(&migration->push.unsent, migration->push.arrived);
-    join_writers(&migration->push.unsent, kv_conn_push_yield(conn));
+    struct kv_outgoing newest = kv_conn_push_yield(conn);
+    kv_outgoing_join(&migration->push.unsent, &migration->push.arrived);
+    kv_outgoing_join(&migration->push.unsent, &newest);
     kv_conn_push_take(conn, &migration->push.unsent);
 }

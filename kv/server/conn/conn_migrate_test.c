@@ -13,6 +13,9 @@
 #include "kv/server/conn.h"
 #include "kv/server/conn/migrate.h"
 #include "kv/server/shortage.h"
+#include "skein/call.h"
+#include "skein/runtime.h"
+#include "skein/timer.h"
 #include "tests/support/server_fake.h"
 
 #define EXPECT(condition) CHECK(&fake->check, condition)
@@ -112,18 +115,18 @@ scripts(struct fake *fake)
     end_stay(&stay);
 }
 
-static struct wire_writer
-writer_of(const char *text)
+static struct kv_outgoing
+pushes_of(const char *text)
 {
-    struct wire_writer out = {0};
-    wire_put_raw(&out, text, strlen(text));
+    struct kv_outgoing out = {0};
+    wire_put_raw(&out.tail, text, strlen(text));
     return out;
 }
 
 static void
 push(struct stay *stay, const char *text)
 {
-    struct wire_writer message = writer_of(text);
+    struct kv_outgoing message = pushes_of(text);
     kv_conn_push_take(&stay->conn, &message);
 }
 
@@ -141,8 +144,11 @@ comes_back_with(struct stay *stay, const char *wanted)
 {
     stay->conn.migration.of_subscriber = NULL;
     kv_migration_take_back_pushes(&stay->migration);
-    const struct wire_writer *outbox = &stay->conn.subscriber->outbox;
-    bool is_so = is((struct kv_arg){outbox->data, outbox->count}, wanted) &&
+    struct kv_outgoing *outbox = &stay->conn.subscriber->outbox;
+    uint8_t got[8];
+    kv_outgoing_add(outbox, (struct bytes){0}); /* which makes the tail a view too */
+    size_t count = skein_chain_peek(&outbox->views, 0, got, sizeof(got));
+    bool is_so = is((struct kv_arg){got, count}, wanted) &&
                  list_is_empty(&stay->conn.server->workers.push_forwarders[0].migrations);
     end_stay(stay);
     return is_so;
@@ -156,8 +162,8 @@ messages(struct fake *fake)
     char got[8];
     begin_listening(fake, &stay, "");
     kv_push_forwarder_start(fake->server, 1);
-    stay.migration.push.unsent = writer_of("1");
-    stay.migration.push.arrived = writer_of("2");
+    stay.migration.push.unsent = pushes_of("1");
+    kv_outgoing_add(&stay.migration.push.arrived, bytes_copy("2", 1));
     push(&stay, "3");
     EXPECT(stay.migration.push.is_queued && comes_back_with(&stay, "123"));
 
@@ -169,19 +175,19 @@ messages(struct fake *fake)
         push(&stay, "2");
         for (int i = 0; awaits_push_forwarder && i < 10; i++)
             skein_yield();
-        EXPECT(stay.migration.push.arrived.count == (awaits_push_forwarder ? 2 : 0));
+        EXPECT(kv_outgoing_bytes(&stay.migration.push.arrived) == (awaits_push_forwarder ? 2 : 0));
         EXPECT(comes_back_with(&stay, "12"));
     }
 
     /* The copy sends what has arrived before it began. */
     begin_listening(fake, &stay, "");
-    stay.migration.push.arrived = writer_of("1");
+    stay.migration.push.arrived = pushes_of("1");
     EXPECT(skein_stream_shutdown(stay.client, fake_soon()) == 0);
     EXPECT(kv_conn_serve_listener(&stay.migration.copy) == -SKEIN_EEOF);
-    EXPECT(stay.migration.push.arrived.count == 0);
-    EXPECT(stay.migration.push.unsent.count == 1 ||
+    EXPECT(kv_outgoing_bytes(&stay.migration.push.arrived) == 0);
+    EXPECT(kv_outgoing_bytes(&stay.migration.push.unsent) == 1 ||
            skein_stream_read(stay.client, got, sizeof(got), fake_soon()) == 1);
-    wire_writer_deinit(&stay.migration.push.unsent);
+    kv_outgoing_deinit(&stay.migration.push.unsent);
     end_stay(&stay);
 }
 
@@ -211,9 +217,65 @@ migrating(void **state)
         assert_int_equal(fake_run(bodies[i], NULL), 0);
 }
 
+struct crossing {
+    struct check check;
+    struct kv_outgoing_parcels parcels;
+    struct kv_outgoing unsent;
+};
+
+/* The other shard sends a part, and leaves the rest for shard 0. */
+static int64_t
+send_part(void *arg)
+{
+    struct crossing *crossing = arg;
+    kv_outgoing_unpack(&crossing->unsent, &crossing->parcels);
+    skein_chain_drop(&crossing->unsent.views, 4);
+    return 0;
+}
+
+static int
+crossing_main(void *arg)
+{
+    struct crossing *crossing = arg;
+    struct bytes shared = bytes_copy("abc", 3);
+    struct kv_outgoing *pushes = &crossing->unsent;
+    char got[16] = "";
+    for (const char *head = "123"; *head; head++) {
+        wire_put_raw(&pushes->tail, head, 1);
+        kv_outgoing_add(pushes, bytes_ref(shared));
+    }
+    wire_put_raw(&pushes->tail, "4", 1);
+    for (int trip = 0; trip < 2; trip++) {
+        crossing->parcels = kv_outgoing_pack(pushes);
+        CHECK(&crossing->check, skein_call(1, send_part, crossing, SKEIN_NEVER) == 0);
+    }
+    CHECK(&crossing->check, skein_chain_peek(&pushes->views, 0, got, sizeof(got)) == 4);
+    CHECK(&crossing->check, strcmp(got, "3abc") == 0 && pushes->tail.count == 1);
+    kv_outgoing_deinit(pushes);
+    uint64_t deadline_ns = skein_deadline_in(UINT64_C(60000000000));
+    while (shared.buf->refs > 1 && skein_now_ns() < deadline_ns)
+        (void)skein_sleep(skein_deadline_in(1000000));
+    CHECK(&crossing->check, shared.buf->refs == 1);
+    bytes_unref(&shared);
+    return 0;
+}
+
+/* A shared message goes to another thread and back, and all its references come home. */
+static void
+shared_messages(void **state)
+{
+    struct skein_runtime_options options = SKEIN_RUNTIME_OPTIONS_INIT;
+    struct crossing crossing = {0};
+    options.shard_count = 2;
+    options.pin = false;
+    assert_int_equal(skein_runtime_run(&options, crossing_main, &crossing, NULL, NULL), 0);
+    assert_int_equal(crossing.check.failed_count, 0);
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(migrating)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(migrating),
+                                       cmocka_unit_test(shared_messages)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

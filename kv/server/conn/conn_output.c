@@ -21,10 +21,13 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/sometimes.h"
 #include "base/units.h"
 #include "core/io/await.h"
+#include "kv/command/room.h"
 #include "kv/server/conn.h"
+#include "kv/server/conn/lent.h"
 #include "net/addr.h"
 #include "obs/log.h"
 #include "skein/error.h"
@@ -32,6 +35,7 @@
 
 #define PIECE_BYTES ((size_t)256 << 10)
 #define SHORT_BYTES_MAX ((size_t)16 << 10)
+#define IOV_COUNT 32
 #define FAR_BEHIND_BYTES ((size_t)4 << 20)
 /* A client that has taken nothing for so long is not reading now. */
 #define PAUSE_NS (10 * MS_NS)
@@ -43,7 +47,8 @@
 struct kv_unsent {
     struct kv_unsent *next;
     struct bytes single; /* one of the two is empty, as in struct kv_conn_output */
-    struct wire_writer joined;
+    struct kv_outgoing joined;
+    size_t promised_bytes; /* see enqueue_lent */
 };
 
 /* Replicas refuse long replies from half of the limit on, and one more reply must fit below it. */
@@ -53,8 +58,8 @@ is_at_budget(const struct kv_server *server)
     return server->buffers.reply_bytes > kv_server_reply_bytes_max(server) / 8 * 3;
 }
 
-static void
-charge_server(struct kv_server *server, uint64_t more, uint64_t less)
+void
+conn_output_charge(struct kv_server *server, uint64_t more, uint64_t less)
 {
     server->buffers.reply_bytes += more - less;
     if (server->options.replica)
@@ -67,7 +72,7 @@ static void
 count_unsent(struct kv_conn *conn, uint64_t more, uint64_t less)
 {
     conn->sender.unsent_bytes += more - less;
-    charge_server(conn->server, more, less);
+    conn_output_charge(conn->server, more, less);
 }
 
 /* ---- the sender ---- */
@@ -82,25 +87,50 @@ pace(struct kv_conn *conn)
         (void)!skein_net_set(handle, SKEIN_SOCKET_UNSENT_BYTES, 2 * PIECE_BYTES);
 }
 
-/* After a failure it only discards the piece. */
+/* Writes about PIECE_BYTES from the front of @views, which @rest follows, and removes them. If
+ * *@failure is or becomes negative, it only discards them. **Returns** their number. */
+static size_t
+write_some(struct kv_conn *conn, struct skein_chain *views, struct bytes *rest,
+           uint64_t deadline_ns, int *failure)
+{
+    struct iovec iov[IOV_COUNT];
+    size_t left = views->bytes + rest->count, count = 0;
+    /* A short remainder is not worth a write of its own. */
+    size_t count_max = left <= PIECE_BYTES + SHORT_BYTES_MAX ? left : PIECE_BYTES;
+    int filled = views->bytes > 0 ? skein_chain_iov(views, iov, IOV_COUNT - 1) : 0, used = 0;
+    if ((size_t)filled == views->view_count && rest->count > 0)
+        iov[filled++] = (struct iovec){(void *)(uintptr_t)rest->data, rest->count};
+    for (; used < filled && count < count_max; used++) {
+        iov[used].iov_len = amount_min(iov[used].iov_len, count_max - count);
+        count += iov[used].iov_len;
+    }
+    if (*failure == 0)
+        *failure = skein_stream_writev(conn->stream, iov, used, deadline_ns);
+    if (count > views->bytes) {
+        rest->data += count - views->bytes;
+        rest->count -= count - views->bytes;
+    }
+    if (views->bytes > 0)
+        skein_chain_drop(views, count);
+    return count;
+}
+
 static void
-write_piece(struct kv_conn *conn, const struct kv_unsent *piece)
+write_piece(struct kv_conn *conn, struct kv_unsent *piece)
 {
     struct kv_conn_sender *sender = &conn->sender;
-    const uint8_t *data = piece->single.count ? piece->single.data : piece->joined.data;
-    for (size_t left = piece->single.count + piece->joined.count; left > 0;) {
-        size_t count = left < PIECE_BYTES ? left : PIECE_BYTES;
+    struct bytes rest = piece->single;
+    if (rest.count == 0)
+        rest = bytes_borrow(piece->joined.tail.data, piece->joined.tail.count);
+    while (piece->joined.views.bytes + rest.count > 0) {
         if (sender->unsent_bytes > 2 * PIECE_BYTES && !sender->is_paced)
             pace(conn);
-        if (sender->failure == 0)
-            sender->failure = skein_stream_write(conn->stream, data, count, SKEIN_NEVER);
+        size_t count = write_some(conn, &piece->joined.views, &rest, SKEIN_NEVER, &sender->failure);
         if (sender->failure == 0)
             conn->server->stats.output_bytes += count;
         sender->progress_ns = skein_coarse_now_ns();
         count_unsent(conn, 0, count);
         skein_wake_one(&sender->progress);
-        data += count;
-        left -= count;
     }
 }
 
@@ -115,7 +145,9 @@ sender_main(void *arg)
         sender->first = piece->next;
         write_piece(conn, piece);
         bytes_unref(&piece->single);
-        wire_writer_deinit(&piece->joined);
+        kv_outgoing_deinit(&piece->joined);
+        if (piece->promised_bytes > 0)
+            kv_room_settle(conn->server->options.room, piece->promised_bytes);
         mem_free(piece);
     }
     skein_assert(sender->unsent_bytes == 0); /* invariant 1 */
@@ -144,14 +176,16 @@ start_sender(struct kv_conn *conn)
 /* ---- a subscriber's fiber ---- */
 
 int
-conn_output_write_pushes(struct kv_conn *conn, const uint8_t *data, size_t bytes)
+conn_output_write_pushes(struct kv_conn *conn, struct kv_outgoing *pushes)
 {
-    if (bytes > 2 * PIECE_BYTES && !conn->sender.is_paced)
+    struct bytes rest = bytes_borrow(pushes->tail.data, pushes->tail.count);
+    int rc = 0;
+    skein_assert(!pushes->has_gap);
+    if (kv_outgoing_bytes(pushes) > 2 * PIECE_BYTES && !conn->sender.is_paced)
         pace(conn);
-    for (size_t at = 0; at < bytes; at += PIECE_BYTES) {
-        size_t count = bytes - at < PIECE_BYTES ? bytes - at : PIECE_BYTES;
-        int rc = skein_stream_write(conn->stream, data + at, count,
-                                    skein_coarse_now_ns() + conn->server->options.send_timeout_ns);
+    while (pushes->views.bytes + rest.count > 0) {
+        (void)write_some(conn, &pushes->views, &rest,
+                         skein_coarse_now_ns() + conn->server->options.send_timeout_ns, &rc);
         if (rc < 0)
             return rc;
         /* Replies may be waiting for these pushes, and their client is not stalled. */
@@ -162,6 +196,28 @@ conn_output_write_pushes(struct kv_conn *conn, const uint8_t *data, size_t bytes
 
 /* ---- the connection's own fiber ---- */
 
+static void
+count_queued(struct kv_conn *conn, size_t bytes)
+{
+    count_unsent(conn, bytes, 0);
+    conn->sender.peak_bytes = amount_max(conn->sender.peak_bytes, conn->sender.unsent_bytes);
+    conn->server->buffers.has_sent_long_reply |= bytes >= KV_LENT_BYTES_MIN;
+}
+
+static void
+add_piece(struct kv_conn *conn, struct kv_unsent content)
+{
+    struct kv_conn_sender *sender = &conn->sender;
+    bool is_running = sender->unsent_bytes > 0;
+    struct kv_unsent *piece = mem_alloc(sizeof(*piece));
+    *piece = content;
+    count_queued(conn, piece->single.count + kv_outgoing_bytes(&piece->joined));
+    *(sender->first ? &sender->last->next : &sender->first) = piece;
+    sender->last = piece;
+    if (!is_running)
+        start_sender(conn);
+}
+
 /* Short replies that have to wait are joined, so that they take no more memory than is counted. */
 static void
 enqueue(struct kv_conn *conn)
@@ -169,30 +225,37 @@ enqueue(struct kv_conn *conn)
     struct kv_conn_sender *sender = &conn->sender;
     struct kv_conn_output *output = &conn->output;
     size_t bytes = conn_buffer_pending(conn);
-    bool is_running = sender->unsent_bytes > 0;
     if (bytes == 0) {
         kv_conn_push_wake(conn);
         return;
     }
-    if (is_running && bytes < PIECE_BYTES)
+    if (sender->unsent_bytes > 0 && bytes < PIECE_BYTES)
         (void)conn_buffer_out(conn);
-    count_unsent(conn, bytes, 0);
-    if (sender->unsent_bytes > sender->peak_bytes)
-        sender->peak_bytes = sender->unsent_bytes;
-    if (sender->first && sender->last->joined.count > 0 &&
-        sender->last->joined.count + bytes < PIECE_BYTES) {
-        wire_put_raw(&sender->last->joined, output->joined.data, bytes);
+    if (sender->first && sender->last->single.count == 0 &&
+        sender->last->joined.tail.count + bytes < PIECE_BYTES) {
+        count_queued(conn, bytes);
+        wire_put_raw(&sender->last->joined.tail, output->joined.data, bytes);
         output->joined.count = 0;
         return;
     }
-    struct kv_unsent *piece = mem_alloc(sizeof(*piece));
-    *piece = (struct kv_unsent){NULL, output->single, output->joined};
+    const struct kv_unsent content = {.single = output->single, .joined.tail = output->joined};
     output->single = (struct bytes){0};
     output->joined = (struct wire_writer){0};
-    *(sender->first ? &sender->last->next : &sender->first) = piece;
-    sender->last = piece;
-    if (!is_running)
-        start_sender(conn);
+    add_piece(conn, content);
+}
+
+/* A lent value takes memory of its own only when its key is written, and that write cannot fail.
+ * So the memory counts as used from now on, as a copy would. */
+static void
+enqueue_lent(struct kv_conn *conn, struct kv_outgoing *reply)
+{
+    struct kv_unsent content = {.joined = *reply};
+    *reply = (struct kv_outgoing){0};
+    if (kv_room_is_limited(conn->server->options.room)) {
+        content.promised_bytes = kv_outgoing_bytes(&content.joined);
+        kv_room_promise(conn->server->options.room, content.promised_bytes);
+    }
+    add_piece(conn, content);
 }
 
 static bool
@@ -269,9 +332,9 @@ offer_to_socket(struct kv_conn *conn)
     backend_op_init(&op, BACKEND_SEND, handle);
     op.iov = &iov;
     op.iov_count = 1;
-    charge_server(conn->server, bytes, 0);
+    conn_output_charge(conn->server, bytes, 0);
     int64_t sent = await_op(&op, 0);
-    charge_server(conn->server, 0, bytes);
+    conn_output_charge(conn->server, 0, bytes);
     skein_assert(conn_buffer_pending(conn) == bytes && sent <= (int64_t)bytes);
     if (sent <= 0)
         return;
@@ -289,20 +352,31 @@ offer_to_socket(struct kv_conn *conn)
     }
 }
 
-static int
-send_pending(struct kv_conn *conn, bool is_last)
+static bool
+is_open(const struct kv_conn *conn)
+{
+    return conn->sender.failure == 0 && !conn->killed;
+}
+
+static void
+queue_pending(struct kv_conn *conn, bool is_last)
 {
     if (conn->has_unconfirmed_reads) {
         kv_conn_confirm_reads(conn);
         conn->has_unconfirmed_reads = !is_last;
     }
-    if (conn->sender.failure == 0 && !conn->killed) {
+    if (is_open(conn)) {
         conn_buffer_finish(conn);
         if (is_last)
             offer_to_socket(conn);
     }
-    if (conn->sender.failure == 0 && !conn->killed)
+    if (is_open(conn))
         enqueue(conn);
+}
+
+static int
+keep_pace(struct kv_conn *conn)
+{
     if (conn->sender.unsent_bytes > 0 && !may_run_ahead(conn))
         return await_client(conn, false);
     return conn->killed ? -SKEIN_ECANCELED : conn->sender.failure;
@@ -311,13 +385,30 @@ send_pending(struct kv_conn *conn, bool is_last)
 int
 conn_output_send(struct kv_conn *conn)
 {
-    return send_pending(conn, false);
+    queue_pending(conn, false);
+    return keep_pace(conn);
 }
 
 int
 conn_output_send_last(struct kv_conn *conn)
 {
-    return send_pending(conn, true);
+    queue_pending(conn, true);
+    return keep_pace(conn);
+}
+
+int
+conn_output_send_lent(struct kv_conn *conn, struct kv_outgoing *reply)
+{
+    size_t bytes = kv_outgoing_bytes(reply);
+    if (reply->has_gap)
+        kv_conn_kill(conn);
+    conn_output_charge(conn->server, bytes, 0); /* the next call may suspend */
+    queue_pending(conn, false);
+    conn_output_charge(conn->server, 0, bytes);
+    if (is_open(conn))
+        enqueue_lent(conn, reply);
+    kv_outgoing_deinit(reply);
+    return keep_pace(conn);
 }
 
 int

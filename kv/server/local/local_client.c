@@ -47,7 +47,8 @@ put_client(struct wire_writer *text, const struct kv_conn *conn, uint64_t now_ns
     const uint64_t *counts = subscriber->counts;
     size_t out_bytes = conn_buffer_pending(conn);
     size_t out_held = conn->sender.unsent_bytes + conn->output.joined.capacity +
-                      subscriber->outbox.capacity + subscriber->sending_bytes;
+                      subscriber->outbox.tail.capacity + subscriber->outbox.views.bytes +
+                      subscriber->sending_bytes;
     size_t held_bytes = sizeof(*conn) + conn->input.capacity + conn->input.ahead.count + out_held +
                         multi->batch.capacity;
     net_addr_format(&conn->peer, peer);

@@ -3,6 +3,7 @@
  * command or a reply (kv/server/pubsub/pubsub.h). */
 #include <inttypes.h>
 
+#include "base/text/decimal.h"
 #include "core/fiber/fiber.h"
 #include "kv/command/budget.h"
 #include "kv/command/room.h"
@@ -16,6 +17,21 @@
 /* When all outboxes together are full, a subscriber that is no further behind than this stays,
  * until they hold twice as much. */
 #define BEHIND_BYTES_MIN ((size_t)64 << 10)
+/* Below this size, copying a message for each subscriber costs less than sharing it. */
+#define SHARED_BYTES_MIN ((size_t)4 << 10)
+
+static size_t
+queued_bytes(const struct kv_conn *conn)
+{
+    return kv_outgoing_bytes(&conn->subscriber->outbox);
+}
+
+static void
+discard_outbox(struct kv_conn *conn)
+{
+    conn->server->pubsub.outbox_bytes -= queued_bytes(conn);
+    kv_outgoing_deinit(&conn->subscriber->outbox);
+}
 
 uint64_t
 kv_conn_subscriptions(const struct kv_conn *conn)
@@ -29,10 +45,8 @@ kv_conn_subscriptions(const struct kv_conn *conn)
 void
 kv_conn_push_drop(struct kv_conn *conn)
 {
-    struct kv_subscriber *subscriber = conn->subscriber;
-    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
-    wire_writer_deinit(&subscriber->outbox);
-    subscriber->dropped = true;
+    discard_outbox(conn);
+    conn->subscriber->dropped = true;
     kv_conn_kill(conn);
 }
 
@@ -41,15 +55,16 @@ send_outbox(struct kv_conn *conn)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
     struct kv_server *server = conn->server;
-    struct wire_writer taken = subscriber->outbox;
+    struct kv_outgoing taken = subscriber->outbox;
+    size_t bytes = kv_outgoing_bytes(&taken);
     skein_assert(subscriber->sending_bytes == 0 && !subscriber->dropped);
-    subscriber->outbox = (struct wire_writer){0};
-    subscriber->sending_bytes = taken.count;
-    int rc = conn_output_write_pushes(conn, taken.data, taken.count);
+    subscriber->outbox = (struct kv_outgoing){0};
+    subscriber->sending_bytes = bytes;
+    int rc = conn_output_write_pushes(conn, &taken);
     subscriber->sending_bytes = 0;
-    server->pubsub.outbox_bytes -= taken.count;
-    server->stats.output_bytes += rc == 0 ? taken.count : 0;
-    wire_writer_deinit(&taken);
+    server->pubsub.outbox_bytes -= bytes;
+    server->stats.output_bytes += rc == 0 ? bytes : 0;
+    kv_outgoing_deinit(&taken);
     if (rc < 0)
         kv_conn_push_drop(conn);
     skein_wake_all(&subscriber->sent);
@@ -64,7 +79,7 @@ push_main(void *arg)
     for (int rc = 0; rc == 0;) {
         /* A pending reply may confirm the subscription that a message belongs to, and what a
          * command causes must follow its reply. */
-        if (subscriber->outbox.count && !conn->sending && !conn_buffer_pending(conn) &&
+        if (queued_bytes(conn) && !conn->sending && !conn_buffer_pending(conn) &&
             (!conn->executing || conn->block) && !conn->migration.is_away)
             rc = send_outbox(conn);
         else
@@ -101,8 +116,7 @@ kv_conn_push_close(struct kv_conn *conn)
     skein_scope_cancel(&subscriber->scope);
     skein_scope_join(&subscriber->scope);
     skein_assert(subscriber->sending_bytes == 0 && !subscriber->monitors);
-    conn->server->pubsub.outbox_bytes -= subscriber->outbox.count;
-    wire_writer_deinit(&subscriber->outbox);
+    discard_outbox(conn);
     mem_free(subscriber);
     conn->subscriber = NULL;
 }
@@ -140,24 +154,30 @@ make_room(struct kv_server *server, struct wire_writer *outbox, size_t bytes)
     return data != NULL;
 }
 
-/* False if the subscriber is, or has now been, dropped for lack of room for about @bytes. */
+static void
+drop_for_overflow(struct kv_conn *conn)
+{
+    char addr[NET_ADDR_TEXT_BYTES];
+    obs_log(OBS_WARN, "kv", "closing a subscriber that reads too slowly",
+            "client=%s unsent_bytes=%zu", net_addr_format(&conn->peer, addr),
+            queued_bytes(conn) + conn->subscriber->sending_bytes);
+    conn->server->pubsub.overflow_count++;
+    kv_conn_push_drop(conn);
+}
+
+/* False if the subscriber is, or has now been, dropped for lack of room for about @bytes, of which
+ * @copied_bytes go to the outbox's tail. */
 static bool
-admit(struct kv_conn *conn, size_t bytes)
+admit(struct kv_conn *conn, size_t bytes, size_t copied_bytes)
 {
     struct kv_subscriber *subscriber = conn->subscriber;
-    struct kv_pubsub *pubsub = &conn->server->pubsub;
-    size_t behind = subscriber->outbox.count + subscriber->sending_bytes;
+    size_t behind = queued_bytes(conn) + subscriber->sending_bytes;
     if (subscriber->dropped)
         return false;
-    if ((behind > 0 && behind + bytes > pubsub->outbox_bytes_max) ||
+    if ((behind > 0 && behind + bytes > conn->server->pubsub.outbox_bytes_max) ||
         are_all_full(conn->server, behind, bytes) ||
-        !make_room(conn->server, &subscriber->outbox, bytes)) {
-        char addr[NET_ADDR_TEXT_BYTES];
-        obs_log(OBS_WARN, "kv", "closing a subscriber that reads too slowly",
-                "client=%s unsent_bytes=%zu", net_addr_format(&conn->peer, addr), behind);
-        pubsub->overflow_count++;
-        kv_conn_push_drop(conn);
-    }
+        !make_room(conn->server, &subscriber->outbox.tail, copied_bytes))
+        drop_for_overflow(conn);
     return !subscriber->dropped;
 }
 
@@ -165,7 +185,7 @@ admit(struct kv_conn *conn, size_t bytes)
 static void
 note_queued(struct kv_conn *conn, size_t before)
 {
-    conn->server->pubsub.outbox_bytes += conn->subscriber->outbox.count - before;
+    conn->server->pubsub.outbox_bytes += queued_bytes(conn) - before;
     conn->server->pubsub.delivered_count++;
     if (before == 0)
         kv_conn_push_wake(conn);
@@ -174,58 +194,106 @@ note_queued(struct kv_conn *conn, size_t before)
 void
 kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count)
 {
-    struct wire_writer *outbox = &conn->subscriber->outbox;
-    size_t before = outbox->count;
-    if (!admit(conn, parts[count - 1].count))
+    struct wire_writer *tail = &conn->subscriber->outbox.tail;
+    size_t before = queued_bytes(conn);
+    if (!admit(conn, parts[count - 1].count, parts[count - 1].count))
         return;
-    kv_conn_push_head(conn, outbox, count);
+    kv_conn_push_head(conn, tail, count);
     for (size_t i = 0; i < count; i++)
-        kv_reply_bulk(outbox, parts[i].data, parts[i].count);
+        kv_reply_bulk(tail, parts[i].data, parts[i].count);
     note_queued(conn, before);
+}
+
+/* Returns @text as a bulk string, or nothing if there is no memory for it. */
+static struct bytes
+make_bulk(struct kv_server *server, struct kv_arg text)
+{
+    size_t capacity = text.count + DECIMAL_BYTES_MAX + sizeof("$\r\n\r\n");
+    if (text.count > BEHIND_BYTES_MIN &&
+        !kv_room_admits(server->options.room, MEMORY_FOR_BUFFER, capacity))
+        return (struct bytes){0};
+    struct skein_bytes_buf *buf = bytes_try_new(capacity);
+    if (!buf)
+        return (struct bytes){0};
+    struct wire_writer out = {buf->data, 0, capacity};
+    kv_reply_bulk(&out, text.data, text.count);
+    skein_assert(out.data == buf->data);
+    return bytes_of(buf, out.count);
+}
+
+void
+kv_conn_push_shared(struct kv_conn *conn, const struct kv_arg *parts, size_t count,
+                    struct bytes *shared)
+{
+    struct kv_outgoing *outbox = &conn->subscriber->outbox;
+    struct kv_arg message = parts[count - 1];
+    if (message.count >= SHARED_BYTES_MIN && !shared->buf)
+        *shared = make_bulk(conn->server, message);
+    if (!shared->buf) {
+        kv_conn_push(conn, parts, count);
+        return;
+    }
+    size_t before = queued_bytes(conn);
+    if (!admit(conn, message.count, 0))
+        return;
+    kv_conn_push_head(conn, &outbox->tail, count);
+    for (size_t i = 0; i + 1 < count; i++)
+        kv_reply_bulk(&outbox->tail, parts[i].data, parts[i].count);
+    kv_outgoing_add(outbox, bytes_ref(*shared));
+    note_queued(conn, before);
+    if (outbox->has_gap)
+        drop_for_overflow(conn);
 }
 
 void
 kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message)
 {
-    size_t before = conn->subscriber->outbox.count;
-    if (!admit(conn, message->count))
+    size_t before = queued_bytes(conn);
+    if (!admit(conn, message->count, message->count))
         return;
-    wire_put_raw(&conn->subscriber->outbox, message->data, message->count);
+    wire_put_raw(&conn->subscriber->outbox.tail, message->data, message->count);
     note_queued(conn, before);
 }
 
-struct wire_writer
+struct kv_outgoing
 kv_conn_push_yield(struct kv_conn *conn)
 {
-    struct wire_writer taken = conn->subscriber->outbox;
-    conn->subscriber->outbox = (struct wire_writer){0};
-    conn->server->pubsub.outbox_bytes -= taken.count;
+    struct kv_outgoing taken = conn->subscriber->outbox;
+    conn->subscriber->outbox = (struct kv_outgoing){0};
+    conn->server->pubsub.outbox_bytes -= kv_outgoing_bytes(&taken);
     return taken;
 }
 
 void
-kv_conn_push_take(struct kv_conn *conn, struct wire_writer *pushes)
+kv_conn_push_take(struct kv_conn *conn, struct kv_outgoing *pushes)
 {
-    if (pushes->count > 0 && admit(conn, pushes->count)) {
-        wire_put_raw(&conn->subscriber->outbox, pushes->data, pushes->count);
-        conn->server->pubsub.outbox_bytes += pushes->count;
+    struct kv_outgoing *outbox = &conn->subscriber->outbox;
+    size_t before = queued_bytes(conn), bytes = kv_outgoing_bytes(pushes);
+    bool is_copied = outbox->tail.count > 0 && pushes->views.bytes == 0;
+    if ((bytes > 0 || pushes->has_gap) && admit(conn, bytes, is_copied ? bytes : 0)) {
+        kv_outgoing_join(outbox, pushes);
+        conn->server->pubsub.outbox_bytes += queued_bytes(conn) - before;
+        if (outbox->has_gap)
+            drop_for_overflow(conn);
         kv_conn_push_wake(conn);
     }
-    wire_writer_deinit(pushes);
+    kv_outgoing_deinit(pushes);
 }
 
 void
 kv_conn_push_flush(struct kv_conn *conn)
 {
-    struct kv_subscriber *subscriber = conn->subscriber;
-    if (!subscriber || !subscriber->outbox.count)
+    if (!conn->subscriber || !queued_bytes(conn))
         return;
     size_t begin = conn_buffer_pending(conn);
-    struct wire_writer pushes = kv_conn_push_yield(conn);
-    conn_buffer_put(conn, pushes.data, pushes.count);
+    struct kv_outgoing pushes = kv_conn_push_yield(conn);
+    const struct skein_chain *views = &pushes.views;
+    for (size_t i = views->first; i < views->first + views->view_count; i++)
+        conn_buffer_put(conn, views->views[i].data, views->views[i].count);
+    conn_buffer_put(conn, pushes.tail.data, pushes.tail.count);
     if (conn_buffer_pending(conn) > begin) /* else the connection is being closed */
         conn_buffer_unmute(conn, begin);
-    wire_writer_deinit(&pushes);
+    kv_outgoing_deinit(&pushes);
 }
 
 int
@@ -250,7 +318,7 @@ kv_conn_push_resume(struct kv_conn *conn)
 void
 kv_conn_push_wake(struct kv_conn *conn)
 {
-    if (!conn->subscriber || !conn->subscriber->outbox.count)
+    if (!conn->subscriber || !queued_bytes(conn))
         return;
     if (conn->migration.of_subscriber)
         kv_migration_forward(conn->migration.of_subscriber);

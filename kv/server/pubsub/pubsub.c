@@ -259,7 +259,7 @@ kv_pubsub_each_topic(struct kv_pubsub *pubsub, enum kv_topic_kind kind, kv_topic
 
 static uint64_t
 deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg channel,
-              const struct kv_arg *message)
+              const struct kv_arg *message, struct bytes *shared)
 {
     uint64_t count = 0;
     if (!pubsub->counts[kind] || channel.count > KV_PUBSUB_NAME_BYTES_MAX)
@@ -271,7 +271,7 @@ deliver_exact(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg c
             continue;
         const struct kv_arg parts[] = {kv_arg_of(kind == KV_CHANNEL ? "message" : "smessage"),
                                        channel, *message};
-        kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
+        kv_conn_push_shared(walk_conn(&walk), parts, BASE_COUNT_OF(parts), shared);
     }
     walk_close(&walk);
     return count;
@@ -307,7 +307,8 @@ skip_similar_patterns(struct walk *walk, struct kv_arg channel)
 }
 
 static uint64_t
-deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct kv_arg *message)
+deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct kv_arg *message,
+                 struct bytes *shared)
 {
     uint64_t count = 0;
     if (!pubsub->counts[KV_PATTERN])
@@ -325,7 +326,7 @@ deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct k
         if (!message || !may_receive(&walk, channel))
             continue;
         const struct kv_arg parts[] = {kv_arg_of("pmessage"), pattern, channel, *message};
-        kv_conn_push(walk_conn(&walk), parts, BASE_COUNT_OF(parts));
+        kv_conn_push_shared(walk_conn(&walk), parts, BASE_COUNT_OF(parts), shared);
     }
     walk_close(&walk);
     return count;
@@ -334,7 +335,7 @@ deliver_matching(struct kv_pubsub *pubsub, struct kv_arg channel, const struct k
 uint64_t
 kv_pubsub_count(struct kv_pubsub *pubsub, enum kv_topic_kind kind, struct kv_arg name)
 {
-    return deliver_exact(pubsub, kind, name, NULL);
+    return deliver_exact(pubsub, kind, name, NULL, NULL);
 }
 
 uint64_t
@@ -342,10 +343,13 @@ kv_pubsub_publish(struct kv_pubsub *pubsub, bool sharded, struct kv_arg channel,
                   const struct kv_arg *message)
 {
     uint64_t count = message ? 0 : kv_pubsub_remote_receivers(pubsub, sharded, channel);
-    if (sharded)
-        return count + deliver_exact(pubsub, KV_SHARD_CHANNEL, channel, message);
-    count += deliver_exact(pubsub, KV_CHANNEL, channel, message);
-    return count + deliver_matching(pubsub, channel, message);
+    struct bytes shared = {0};
+    count +=
+        deliver_exact(pubsub, sharded ? KV_SHARD_CHANNEL : KV_CHANNEL, channel, message, &shared);
+    if (!sharded)
+        count += deliver_matching(pubsub, channel, message, &shared);
+    bytes_unref(&shared);
+    return count;
 }
 
 static bool

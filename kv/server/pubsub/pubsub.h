@@ -3,6 +3,7 @@
 #define KV_PUBSUB_H
 
 #include "base/wire.h"
+#include "kv/server/conn/outgoing.h"
 #include "resp/arg.h"
 #include "skein/fiber.h"
 
@@ -44,7 +45,7 @@ struct kv_pubsub {
 /* The extra state of a connection that has subscribed at some time. */
 struct kv_subscriber {
     uint64_t counts[KV_TOPIC_KINDS];
-    struct wire_writer outbox;
+    struct kv_outgoing outbox;
     size_t sending_bytes; /* taken from the outbox, and being written by the fiber */
     struct skein_waitq wake, sent;
     struct skein_scope scope;
@@ -95,12 +96,16 @@ void kv_conn_push_close(struct kv_conn *conn);
 void kv_conn_push_drop(struct kv_conn *conn);
 /* kv_conn_push - queue a push of @count bulk strings. */
 void kv_conn_push(struct kv_conn *conn, const struct kv_arg *parts, size_t count);
+/* kv_conn_push_shared - the same, for one of several receivers of the last part. If that is long,
+ * they all refer to one copy in *@shared, which starts zeroed. **Ownership**: bytes_unref. */
+void kv_conn_push_shared(struct kv_conn *conn, const struct kv_arg *parts, size_t count,
+                         struct bytes *shared);
 /* kv_conn_push_raw - queue a message that is already in the connection's protocol. */
 void kv_conn_push_raw(struct kv_conn *conn, const struct wire_writer *message);
 /* kv_conn_push_yield - empty the outbox, and return its contents. kv_conn_push_take - queue the
  * contents that another outbox has given up, and empty @pushes. */
-struct wire_writer kv_conn_push_yield(struct kv_conn *conn);
-void kv_conn_push_take(struct kv_conn *conn, struct wire_writer *pushes);
+struct kv_outgoing kv_conn_push_yield(struct kv_conn *conn);
+void kv_conn_push_take(struct kv_conn *conn, struct kv_outgoing *pushes);
 /* kv_conn_push_head - begin a push, which in RESP2 is an array. */
 void kv_conn_push_head(const struct kv_conn *conn, struct wire_writer *out, size_t count);
 /* kv_conn_push_flush - append the outbox to the pending replies, so that it precedes the next

@@ -11,6 +11,7 @@
 #include "kv/machine/cost/shared.h"
 #include "kv/machine/since.h"
 #include "kv/server/turn/turn_end.h"
+#include "kv/server/conn/lent.h"
 #include "kv/server/conn/watch.h"
 #include "kv/server/turn/replies.h"
 #include "kv/server/txn/outcome.h"
@@ -380,11 +381,11 @@ send_if_late(struct kv_conn *conn)
 
 /* Counts the calls, and limits the next turn if this one has read long values. */
 static void
-note_calls(const struct kv_turn_end *ending)
+note_calls(const struct kv_turn_end *ending, size_t lent_bytes)
 {
     struct kv_conn *conn = ending->conn;
     const struct kv_turn *turn = ending->turn;
-    size_t read_bytes = 0;
+    size_t read_bytes = lent_bytes;
     for (uint32_t i = 0; i < turn->batch_count; i++) {
         const struct replica_call *call = &ending->calls[i].call;
         if (call->kind == REPLICA_READ)
@@ -412,6 +413,33 @@ begin_next_turn(struct kv_turn_end *ending, struct kv_turn *turn)
     kv_turn_begin(turn, turn->entries_max);
 }
 
+/* Whether the reply of the turn's only batch usually goes to the client as it is, and may be sent
+ * before the rest of the input is executed. */
+static bool
+may_take_loans(const struct kv_turn_end *ending, const struct kv_turn_summary *summary)
+{
+    const uint32_t obstacles = KV_TRAIT_SCRIPT | KV_TRAIT_MULTI | KV_TRAIT_LOCAL_BETWEEN |
+                               KV_TRAIT_WATCHING | KV_TRAIT_TRACKING | KV_TRAIT_REPEATED;
+    return summary->batch_count == 1 && ending->calls->call.kind == REPLICA_READ &&
+           !(summary->traits & obstacles) && !ending->is_guarded &&
+           (ending->plan.route == KV_ROUTE_PLAIN || ending->plan.route == KV_ROUTE_PARALLEL);
+}
+
+/* A reply with lent values is moved to @out_lent, which leaves the call's reply empty. */
+static void
+submit(struct kv_turn_end *ending, const struct kv_turn_summary *summary,
+       struct kv_outgoing *out_lent)
+{
+    struct kv_conn *conn = ending->conn;
+    struct replica_call *call = &ending->calls->call;
+    struct kv_loans *loans = NULL;
+    if (kv_conn_wants_loans(conn) && may_take_loans(ending, summary))
+        loans = kv_conn_ask_for_loans(conn, call);
+    kv_turn_submit(ending);
+    if (loans)
+        kv_conn_take_loans(conn, loans, call, may_hold_error, out_lent);
+}
+
 int
 kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
 {
@@ -425,12 +453,15 @@ kv_turn_end(struct kv_conn *conn, struct kv_turn *turn)
     bool is_congested = kv_server_is_congested(conn->server);
     /* Even a turn that is refused must empty the server's batches. */
     struct bytes commands = {.buf = take_batches(&ending, &summary)};
+    struct kv_outgoing lent = {0};
     if (commands.buf && !is_congested)
-        kv_turn_submit(&ending);
+        submit(&ending, &summary, &lent);
     else
         kv_turn_refuse(&ending, commands.buf ? -SKEIN_EBUSY : -SKEIN_ENOMEM);
-    note_calls(&ending);
-    int rc = put_replies(&ending);
+    note_calls(&ending, lent.views.bytes);
+    int rc = lent.views.bytes > 0 || lent.has_gap ? conn_output_send_lent(conn, &lent) : 0;
+    if (rc == 0)
+        rc = put_replies(&ending);
     conn_buffer_command_done(conn, &commands);
     for (uint32_t i = 0; i < count; i++)
         bytes_unref(&calls[i].call.reply);

@@ -116,7 +116,7 @@ answer_local(struct host *host, struct request *request, int status, struct byte
     request->status = status;
     /* Hand a large reply's buffer over to the request, because copying it into newly allocated
      * pages would cost more than producing the reply did. */
-    if (status == 0 && reply.count >= SPARE_LARGE_BYTES && request->kind == REPLICA_READ &&
+    if (status == 0 && reply.count > REPLICA_LONG_REPLY_BYTES && request->kind == REPLICA_READ &&
         reply.data == host->reply.data && reply.count == host->reply.count)
         request->reply = spare_take(&host->reply);
     else if (status == 0)
