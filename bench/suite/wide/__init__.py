@@ -29,6 +29,7 @@ TARGETS = [
     ("JSON, writing doubles", 1.2, 0.6), ("a line of the log", 1.2, 0.5),
     ("a static file", 1.1, 0.6), ("a precompressed file", 1.1, 0.6), ("a gzipped file", 1.1, 0.6),
     ("WebSocket echo.* binary", 1.2, 0.6), ("gRPC .* echo of .* [kM]B", 1.2, 0.6), ("Redis client, .ET of .* [kM]B", 1.2, 0.6),
+    ("the store, GET of 1 MB", 1.3, 0.8), ("the store, PUBLISH of 64 kB", 1.3, 0.8), ("the store, .* 50 consumer groups", 1.3, 0.8),
     ("10,000 idle HTTP ", 10, 2), ("10,000 idle HTTPS", 1.3, 0.8), ("10,000 idle WebSocket", 1, 0.3)]
 DEAR_FLOOR, DEAR_GOAL, CHEAP_FLOOR, CHEAP_GOAL = 15, 0, 60, 115
 GROWTH_GOAL = 2

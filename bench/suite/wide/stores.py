@@ -83,6 +83,50 @@ def sending(timed: Callable[[], Iterable[Command]], before: Callable[[], Iterabl
     return load
 
 
+def publishing(count: int, size: int) -> Load:
+    @contextmanager
+    def load(server: Server) -> Iterator[Turn]:
+        with ExitStack() as stack:
+            node = server.node()
+            client, *listeners = (stack.enter_context(server.client(node)) for _ in range(1 + count))
+            for listener in listeners:
+                listener("SUBSCRIBE", "news")
+            text = value_of(size)
+            send, push_bytes = exchange(client, [("PUBLISH", "news", text)]), len(peers.encode(["message", "news", text]))
+
+            def once() -> None:
+                send()
+                for listener in listeners:
+                    left = push_bytes
+                    while left and (received := listener.socket.recv(left)):
+                        left -= len(received)
+                    if left:
+                        raise Failed("a subscriber was closed")
+            yield cpu_of(server.pids(), repeating(once, count))
+    return load
+
+
+def consuming(count: int) -> Load:
+    """Each group has one blocked consumer, which acknowledges its entry and then waits again."""
+    @contextmanager
+    def load(server: Server) -> Iterator[Turn]:
+        with ExitStack() as stack:
+            node = server.node()
+            client, *consumers = (stack.enter_context(server.client(node)) for _ in range(1 + count))
+            exchange(client, (("XGROUP", "CREATE", "jobs", group, 0, "MKSTREAM") for group in range(count)))()
+
+            def once() -> None:
+                for group, consumer in enumerate(consumers):
+                    consumer.send(("XREADGROUP", "GROUP", group, "worker", "COUNT", 10, "BLOCK", 0, "STREAMS", "jobs", ">"))
+                client("XADD", "jobs", "*", "job", "j" * 200)
+                for group, consumer in enumerate(consumers):
+                    consumer.send(("XACK", "jobs", group, consumer.read()[0][1][0][0]))
+                for consumer in consumers:
+                    consumer.read()
+            yield cpu_of(server.pids(), repeating(once, count))
+    return load
+
+
 def crowd(count: int, figure: Callable[..., Turn]) -> Load:
     @contextmanager
     def load(server: Server) -> Iterator[Turn]:
@@ -146,6 +190,10 @@ def store(bench: Bench) -> Iterator[Row]:
     publish = "PUBLISH", "news", "v" * 100
     for count in bench.sizes(100, 1000):
         yield row("PUBLISH to each of {count} subscribers", count, sending(lambda: [publish], units=count, bystanders=[("SUBSCRIBE", "news")] * count))
+    for size in bench.sizes(8 * KB, 64 * KB):
+        yield row("PUBLISH of {bytes} to each of 200 subscribers", size, publishing(200, size))
+    for count in bench.sizes(50, 500):
+        yield row("an entry for each of {count} consumer groups", count, consuming(count))
     for count in bench.sizes(500, 5000):
         yield row("PUBLISH beside each of {count} patterns", count,
                   sending(lambda: [publish] * 100, units=100 * count, bystanders=[("PSUBSCRIBE", f"user:{n}:*") for n in range(count)]))
