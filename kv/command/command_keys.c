@@ -2,15 +2,20 @@
 /* Where the keys are in commands whose arguments decide that. A malformed command has no keys, or
  * only its fixed one, and is refused when it is executed. */
 #include <string.h>
-#include <strings.h>
 
 #include "kv/command/command.h"
 #include "resp/resp.h"
 
-static bool
+/* @name has only lower-case letters, so setting one bit of each byte makes the case irrelevant. */
+static inline bool
 is(struct kv_arg arg, const char *name)
 {
-    return arg.count == strlen(name) && strncasecmp((const char *)arg.data, name, arg.count) == 0;
+    if (arg.count != strlen(name))
+        return false;
+    for (size_t i = 0; i < arg.count; i++)
+        if ((arg.data[i] | ('a' - 'A')) != name[i])
+            return false;
+    return true;
 }
 
 static struct kv_key_range

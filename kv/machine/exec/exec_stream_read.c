@@ -116,25 +116,35 @@ parse_read(struct kv_exec *exec, const struct kv_arg *argv, uint32_t argc, struc
     return false;
 }
 
-/* Checks stream @i, and finds the id after which it is read. */
-static bool
-check_stream(struct kv_exec *exec, const struct read *read, uint32_t i, struct stream_id *out_after)
-{
+/* A stream that is being read, with the group that reads it. */
+struct source {
+    bool is_open;
     struct kv_stream stream;
     struct stream_group group;
+};
+
+/* Checks stream @i, and finds the id after which it is read. If it is a group's only stream, it is
+ * left open in @source, because finding the group again would cost as much as reading an entry. */
+static bool
+check_stream(struct kv_exec *exec, const struct read *read, uint32_t i, struct source *source,
+             struct stream_id *out_after)
+{
+    struct kv_stream *stream = &source->stream;
     if (!read->group && exec->waiter == KV_WAITER_RESUMED)
         return kv_exec_id_arg(exec, read->ids[i], out_after);
-    if (read->group
-            ? !kv_exec_open_group(exec, &stream, read->keys[i], *read->group, NOGROUP_HINT, &group)
-            : !kv_exec_open_stream(exec, &stream, read->keys[i]))
+    if (read->group ? !kv_exec_open_group(exec, stream, read->keys[i], *read->group, NOGROUP_HINT,
+                                          &source->group)
+                    : !kv_exec_open_stream(exec, stream, read->keys[i]))
         return false;
     bool wants_last = !read->group && kv_exec_is(read->ids[i], "+");
-    *out_after = stream.last_id;
-    if (wants_last && stream.length > 0) {
-        *out_after = kv_stream_end_id(&stream, true);
+    *out_after = stream->last_id;
+    if (wants_last && stream->length > 0) {
+        *out_after = kv_stream_end_id(stream, true);
         (void)kv_stream_id_step(out_after, false);
     }
-    kv_stream_close(&stream, NULL);
+    source->is_open = read->group && read->key_count == 1;
+    if (!source->is_open)
+        kv_stream_close(stream, NULL);
     if (wants_last || kv_exec_is(read->ids[i], read->group ? ">" : "$"))
         return true;
     if (!kv_exec_is(read->ids[i], read->group ? "$" : ">"))
@@ -364,12 +374,13 @@ deliver_again(struct kv_exec *exec, const struct read *read, struct kv_stream *s
 /* This function and read_alone each read one stream, and return whether they added it to the
  * reply. */
 static bool
-read_in_group(struct kv_exec *exec, const struct read *read, struct kv_stream *stream,
+read_in_group(struct kv_exec *exec, const struct read *read, struct source *source,
               const struct stream_id *after, struct idle *idle)
 {
-    struct stream_group group;
+    struct kv_stream *stream = &source->stream;
+    struct stream_group group = source->group;
     struct stream_consumer consumer;
-    if (!kv_stream_find_group(stream, read->group[0], &group))
+    if (!source->is_open && !kv_stream_find_group(stream, read->group[0], &group))
         return false;
     kv_exec_see_consumer(exec, stream, &group, read->group[1], &consumer);
     uint64_t left = after ? 0 : entries_after(stream, group.last_id, UINT64_MAX).count;
@@ -400,24 +411,26 @@ read_alone(struct kv_exec *exec, const struct read *read, struct kv_stream *stre
 }
 
 static void
-serve(struct kv_exec *exec, const struct read *read, const struct stream_id *after)
+serve(struct kv_exec *exec, const struct read *read, struct source *source,
+      const struct stream_id *after)
 {
-    struct kv_stream stream;
+    struct kv_stream *stream = &source->stream;
     size_t reply_start = kv_exec_position(exec);
     uint64_t served = 0;
     struct idle idle = {.next_ms = read->idle_ms_min > CLAIM_LOOK_MS_MIN
                                        ? (uint64_t)read->idle_ms_min
                                        : CLAIM_LOOK_MS_MIN};
     for (uint32_t i = 0; i < read->key_count; i++) {
-        if (!kv_stream_open(&stream, exec->keys, read->keys[i]))
+        if (!source->is_open && !kv_stream_open(stream, exec->keys, read->keys[i]))
             continue;
         if (read->group) {
-            served += read_in_group(exec, read, &stream,
+            served += read_in_group(exec, read, source,
                                     kv_exec_is(read->ids[i], ">") ? NULL : &after[i], &idle);
-            kv_stream_close_group(&stream, *read->group);
+            kv_stream_close_group(stream, *read->group);
+            source->is_open = false;
         } else {
-            served += read_alone(exec, read, &stream, after[i]);
-            kv_stream_close(&stream, NULL);
+            served += read_alone(exec, read, stream, after[i]);
+            kv_stream_close(stream, NULL);
         }
     }
     mem_free(idle.entries);
@@ -450,11 +463,16 @@ KV_EXEC_COMMAND(xread)
     if (!parse_read(exec, argv, argc, &read))
         return;
     struct stream_id *after = mem_alloc(read.key_count * sizeof(*after));
+    struct source source;
     bool valid = true;
+    source.is_open = false;
+    source.group = (struct stream_group){0};
     for (uint32_t i = 0; i < read.key_count && valid; i++)
-        valid = check_stream(exec, &read, i, &after[i]);
+        valid = check_stream(exec, &read, i, &source, &after[i]);
     if (valid &&
         (!read.group || (kv_exec_sizes_ok(exec, read.group[1], 0) && kv_exec_return_fits(exec, 0))))
-        serve(exec, &read, after);
+        serve(exec, &read, &source, after);
+    if (source.is_open)
+        kv_stream_close(&source.stream, NULL);
     mem_free(after);
 }

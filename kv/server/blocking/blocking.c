@@ -84,6 +84,7 @@ note_change(struct kv_blocking *blocking, struct kv_queue *queue)
     poke(queue);
     if (queue->type == KV_NONE)
         return;
+    queue->has_known_supply = false;
     queue->changed_ns = skein_now_ns();
     if (!list_is_linked(&queue->changed_link))
         list_push_back(&blocking->changed, &queue->changed_link);
@@ -158,6 +159,13 @@ enqueue(struct kv_blocking *blocking, const struct keyspace_waiter *wanted)
     waiter->claims |= wanted->claims;
     if (!waiter->places)
         add_places(waiter, wanted);
+    for (uint32_t i = 0; waiter->claims && i < waiter->place_count; i++) {
+        struct kv_queue *queue = waiter->places[i].queue;
+        if (!queue->has_claimer) {
+            queue->has_claimer = true;
+            note_change(blocking, queue);
+        }
+    }
     return waiter;
 }
 
@@ -304,7 +312,8 @@ count_available(struct keyspace *keys, const struct kv_queue *queue, uint64_t *o
         if (!kv_stream_find_group(&stream, queue->group, &group)) {
             count = UINT64_MAX;
         } else {
-            *out_released = count_released(&stream, &group);
+            if (queue->has_claimer)
+                *out_released = count_released(&stream, &group);
             if (kv_stream_id_step(&group.last_id, true))
                 count = kv_stream_entries(&stream, group.last_id, STREAM_ID_MAX).count;
         }
@@ -316,13 +325,20 @@ count_available(struct keyspace *keys, const struct kv_queue *queue, uint64_t *o
     return count;
 }
 
+/* The leader and the queue's first waiter both ask after each change, and share one reading. A key
+ * expires without a change, but it is then removed, which is one. */
 struct kv_supply
-kv_blocking_supply(struct kv_blocking *blocking, const struct kv_queue *queue)
+kv_blocking_supply(struct kv_blocking *blocking, struct kv_queue *queue)
 {
     struct kv_supply supply = {0};
-    if (!blocking->keys->loading)
+    if (blocking->keys->loading)
+        return supply;
+    if (!queue->has_known_supply) {
         supply.available = count_available(blocking->keys, queue, &supply.released);
-    return supply;
+        queue->known_supply = supply;
+        queue->has_known_supply = true;
+    }
+    return queue->known_supply;
 }
 
 /* When the others stop waiting for a waiter that is not adopted. Its client's timeout ends a moment
@@ -418,6 +434,9 @@ kv_blocking_adopt(struct kv_blocking *blocking, const struct keyspace_waiter *wa
             list_push_back(&waiter->places[i].queue->adopted_places,
                            &waiter->places[i].adopted_link);
     }
+    /* A new request reads the keys afresh, so no client depends on an earlier reading. */
+    for (uint32_t i = 0; i < waiter->place_count; i++)
+        waiter->places[i].queue->has_known_supply = false;
     if (wanted->type != KV_NONE)
         poke_all(waiter);
     return waiter;

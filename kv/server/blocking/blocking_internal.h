@@ -21,6 +21,10 @@ struct kv_queue {
     struct skein_list places, adopted_places;
     struct skein_list changed_link;
     uint64_t changed_ns; /* when its key or its waiters last changed */
+    bool has_claimer;    /* some waiter that has been in it takes released entries too */
+    /* What kv_blocking_supply has read, until the next change. */
+    bool has_known_supply;
+    struct kv_supply known_supply;
     /* Only a leader keeps these up to date. */
     struct kv_supply supply;
     bool is_unread;         /* the supply counts as empty, because reading it could block */
@@ -66,7 +70,7 @@ kv_supply_for(struct kv_supply *supply, const struct kv_waiter *waiter)
     return waiter->claims && supply->released > 0 ? &supply->released : &supply->available;
 }
 
-struct kv_supply kv_blocking_supply(struct kv_blocking *blocking, const struct kv_queue *queue);
+struct kv_supply kv_blocking_supply(struct kv_blocking *blocking, struct kv_queue *queue);
 /* kv_blocking_find - NULL if waiter @id is unknown. */
 struct kv_waiter *kv_blocking_find(struct kv_blocking *blocking, uint64_t id);
 /* kv_waiter_patience_ns - how long others wait for @waiter to use its turn. */

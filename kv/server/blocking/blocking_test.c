@@ -422,6 +422,24 @@ several_groups(void)
     EXPECT(own->has_turn && other->has_turn);
 }
 
+/* Released entries are counted only for clients that claim, who may join a queue at any time. */
+static void
+late_claimer(void)
+{
+    call("xgroup create q a 0 mkstream");
+    call("xadd q 1-1 f v");
+    call("xreadgroup group a c streams q >");
+    call("xnack q a fail ids 1 1-1");
+    struct kv_waiter *plain = block_in_group(1, "a");
+    struct keyspace_waiter wanted = wanting(ID(OWN_NODE, 2), KV_STREAM, 1, 0);
+    wanted.group = kv_arg_of("a");
+    wanted.claims = true;
+    struct kv_waiter *claimer = adopt_wanted(wanted);
+    EXPECT(plain->must_dispatch);
+    (void)kv_blocking_dispatch(plain, 1);
+    EXPECT(claimer->has_turn && !plain->has_turn);
+}
+
 static int
 fixture_main(void *arg)
 {
@@ -442,6 +460,7 @@ turns(void **state)
     static void (*const bodies[])(void) = {own_clients,
                                            consumers,
                                            several_groups,
+                                           late_claimer,
                                            readers,
                                            turn_of_another_node,
                                            timeouts_of_other_nodes,
