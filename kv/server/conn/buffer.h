@@ -22,8 +22,8 @@ struct kv_server;
 
 /* What all connections of a server share. */
 struct kv_buffers {
-    uint64_t query_bytes; /* held by input, transactions, watches and subscriptions */
-    uint64_t reply_bytes; /* of all unsent replies */
+    uint64_t query_bytes;     /* held by input, transactions, watches and subscriptions */
+    uint64_t reply_bytes;     /* of all unsent replies */
     bool has_sent_long_reply; /* see kv/server/conn/lent.h */
     /* Small buffers for commands. It is a stack because the last one used is in the CPU's cache. */
     uint32_t spare_count;
