@@ -225,38 +225,43 @@ struct item {
     char rest[32];
 };
 
-static struct item items[MESSAGE_POOL];
-static struct item *free_items;
-static uint64_t read_sum; /* shard 1's */
+/* Each shard writes its variable for every message, so the two must not share a cache line. Nor may
+ * an item share one with its neighbour. */
+static struct {
+    _Alignas(128) struct item items[MESSAGE_POOL];
+    _Alignas(128) struct item *free_items; /* shard 0's */
+    _Alignas(128) uint64_t read_sum;       /* shard 1's */
+} stream;
+_Static_assert(sizeof(struct item) == 64, "an item is one cache line");
 
 static void
 item_arrived(struct skein_message *message)
 {
-    read_sum += ((struct item *)(void *)message)->value;
+    stream.read_sum += ((struct item *)(void *)message)->value;
 }
 
 static void
 item_is_home(struct skein_message *message)
 {
     struct item *item = (struct item *)(void *)message;
-    item->next = free_items;
-    free_items = item;
+    item->next = stream.free_items;
+    stream.free_items = item;
 }
 
 static int
 messages_main(void *arg)
 {
     struct ours *ours = arg;
-    free_items = NULL;
-    read_sum = 0;
+    stream.free_items = NULL;
+    stream.read_sum = 0;
     for (int i = 0; i < MESSAGE_POOL; i++)
-        item_is_home(&items[i].message);
+        item_is_home(&stream.items[i].message);
     uint64_t sum = 0;
     double start = clock_ns();
     for (uint64_t i = 0; i < ours->count;) {
-        struct item *item = free_items;
+        struct item *item = stream.free_items;
         if (item) {
-            free_items = item->next; /* first, because sending brings other items home */
+            stream.free_items = item->next; /* first, because sending brings other items home */
             *item = (struct item){.message = {item_arrived, item_is_home}, .value = i};
             if (skein_send(1, &item->message) == 0) {
                 sum += i++;
@@ -269,7 +274,7 @@ messages_main(void *arg)
     }
     int64_t rc = skein_call(1, nothing, NULL, SKEIN_NEVER);
     ours->ns = (clock_ns() - start) / (double)ours->count;
-    return rc == 1 && read_sum == sum ? 0 : failed("a message was lost");
+    return rc == 1 && stream.read_sum == sum ? 0 : failed("a message was lost");
 }
 
 static double
