@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -120,6 +121,150 @@ pull(const struct peer *peer)
     peer_report(peer->count);
 }
 
+/* ---- the least that a socket for threads must do ---- */
+
+struct block {
+    size_t at, end;
+    char data[sizeof(buffer)];
+};
+
+/* The caller makes one call for each message, with a lock, because threads may share a socket. An
+ * I/O thread makes the system calls, and the two exchange whole blocks. */
+struct lane {
+    const struct peer *peer;
+    int fd;
+    pthread_mutex_t call_lock, lock;
+    pthread_cond_t changed;
+    struct block blocks[3], *callers, *passed;
+};
+
+static struct lane out, in;
+
+/* Swaps @own for the passed block, once that is empty if @gives, or else full. */
+static void
+exchange(struct lane *lane, struct block **own, bool gives)
+{
+    pthread_mutex_lock(&lane->lock);
+    while ((lane->passed->end > 0) == gives)
+        pthread_cond_wait(&lane->changed, &lane->lock);
+    struct block *other = lane->passed;
+    lane->passed = *own;
+    *own = other;
+    pthread_mutex_unlock(&lane->lock);
+    pthread_cond_broadcast(&lane->changed);
+}
+
+static void *
+write_blocks(void *arg)
+{
+    for (struct block *block = &out.blocks[2];; block->end = 0) {
+        exchange(&out, &block, false);
+        peer_require(send(out.fd, block->data, block->end, 0) == (ssize_t)block->end);
+    }
+    return NULL;
+}
+
+static void *
+read_blocks(void *arg)
+{
+    size_t size = in.peer->size;
+    for (struct block *block = &in.blocks[2];; exchange(&in, &block, true)) {
+        ssize_t n = recv(in.fd, block->data, sizeof(block->data) / size * size, 0);
+        if (n <= 0)
+            return NULL;
+        size_t rest = (size - (size_t)n % size) % size;
+        peer_require(rest == 0 || recv(in.fd, block->data + n, rest, MSG_WAITALL) == (ssize_t)rest);
+        block->end = (size_t)n + rest;
+    }
+}
+
+static void
+open_lanes(const struct peer *peer, bool listens)
+{
+    int fd = open_socket(peer, listens);
+    struct lane *lanes[] = {&out, &in};
+    pthread_t thread;
+    peer_require(peer->size <= sizeof(buffer));
+    for (size_t i = 0; i < 2; i++) {
+        struct lane *lane = lanes[i];
+        lane->peer = peer;
+        lane->fd = fd;
+        lane->callers = &lane->blocks[0];
+        lane->passed = &lane->blocks[1];
+        pthread_mutex_init(&lane->call_lock, NULL);
+        pthread_mutex_init(&lane->lock, NULL);
+        pthread_cond_init(&lane->changed, NULL);
+        peer_require(pthread_create(&thread, NULL, i == 0 ? write_blocks : read_blocks, NULL) == 0);
+    }
+}
+
+static void
+flush(void)
+{
+    if (out.callers->end > 0)
+        exchange(&out, &out.callers, true);
+}
+
+static __attribute__((noinline)) void
+put(const struct peer *peer, void *arg)
+{
+    pthread_mutex_lock(&out.call_lock);
+    if (out.callers->end + peer->size > sizeof(buffer))
+        flush();
+    memcpy(out.callers->data + out.callers->end, peer->body, peer->size);
+    out.callers->end += peer->size;
+    pthread_mutex_unlock(&out.call_lock);
+}
+
+static __attribute__((noinline)) void
+get(const struct peer *peer, void *arg)
+{
+    pthread_mutex_lock(&in.call_lock);
+    if (in.callers->at == in.callers->end) {
+        in.callers->at = in.callers->end = 0;
+        flush();
+        exchange(&in, &in.callers, false);
+    }
+    in.callers->at += peer->size;
+    pthread_mutex_unlock(&in.call_lock);
+}
+
+static void
+threaded_rep(const struct peer *peer)
+{
+    for (open_lanes(peer, true);; put(peer, NULL))
+        get(peer, NULL);
+}
+
+static void
+threaded_req(const struct peer *peer)
+{
+    open_lanes(peer, false);
+    peer_requests(peer, put, get, NULL);
+}
+
+static void
+threaded_push(const struct peer *peer)
+{
+    open_lanes(peer, true);
+    for (size_t i = 0; i < peer->count; i++)
+        put(peer, NULL);
+    flush();
+    peer_wait_for_kill();
+}
+
+static void
+threaded_pull(const struct peer *peer)
+{
+    open_lanes(peer, false);
+    peer_start();
+    for (size_t i = 0; i < peer->count; i++)
+        get(peer, NULL);
+    peer_report(peer->count);
+}
+
+/* ---- a feed ---- */
+
 static void
 publish(const struct peer *peer, size_t batch_count)
 {
@@ -187,6 +332,10 @@ const struct peer_mode peer_modes[] = {
     {"pull", pull},
     {"pub", push},
     {"sub", pull},
+    {"threaded-rep", threaded_rep},
+    {"threaded-req", threaded_req},
+    {"threaded-push", threaded_push},
+    {"threaded-pull", threaded_pull},
     {"feed-pub", feed_pub},
     {"feed-proxy", feed_proxy},
     {"feed-sub", feed_sub},

@@ -14,6 +14,7 @@
 #define FEED_BYTES_MIN 20
 #define FEED_SAMPLE_STRIDE 17
 #define FEED_SAMPLE_COUNT_MAX 65536
+#define CROWD_WARMUP_COUNT 5 /* bursts */
 
 static cpu_set_t processors;
 static uint64_t start_ns, start_cpu_ns, median_ns;
@@ -96,6 +97,42 @@ peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *)
     }
     peer_report(peer->count);
     free(trips);
+}
+
+static _Noreturn void
+report_crowd(const struct peer *peer)
+{
+    peer_report(peer->count * PEER_CROWD_BURST_COUNT * PEER_FANOUT_SUBSCRIBERS);
+    peer_wait_for_kill();
+}
+
+void
+peer_crowd_publish(const struct peer *peer, void (*send)(const struct peer *, void *),
+                   void (*receive)(const struct peer *, void *), void *socket, void *pacer)
+{
+    for (size_t burst = 0; burst < CROWD_WARMUP_COUNT + peer->count; burst++) {
+        if (burst == CROWD_WARMUP_COUNT)
+            peer_start();
+        for (size_t i = 0; i < PEER_CROWD_BURST_COUNT; i++)
+            send(peer, socket);
+        receive(peer, pacer);
+    }
+    report_crowd(peer);
+}
+
+void
+peer_crowd_receive(const struct peer *peer, void (*send)(const struct peer *, void *),
+                   void (*receive)(const struct peer *, void *), void **sockets, void *pacer)
+{
+    for (size_t burst = 0; burst < CROWD_WARMUP_COUNT + peer->count; burst++) {
+        if (burst == CROWD_WARMUP_COUNT)
+            peer_start();
+        for (size_t i = 0; i < PEER_FANOUT_SUBSCRIBERS; i++)
+            for (size_t k = 0; k < PEER_CROWD_BURST_COUNT; k++)
+                receive(peer, sockets[i]);
+        send(peer, pacer);
+    }
+    report_crowd(peer);
 }
 
 void

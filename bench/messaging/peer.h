@@ -17,11 +17,16 @@
  * feed-pub and feed-proxy listen too, and the URL of feed-proxy is the publisher's, a comma, and
  * its own. Each feed-sub also subscribes to a topic of its own, by which feed-pub counts them.
  * With the prefix "prompt-", those two modes do not let publications gather.
+ *
+ * crowd-pub sends COUNT bursts to the subscribers of crowd-sub, which are sockets for threads in
+ * one process. The URL has a second part as above, at which the subscribers ask for the next burst.
+ * Both modes print the cost of one delivery, and run until they are killed.
  */
 
 #define PEER_WARMUP_COUNT 1000
 #define PEER_FANOUT_SUBSCRIBERS 1000
 #define PEER_FANOUT_TOPICS 100
+#define PEER_CROWD_BURST_COUNT 50
 #define PEER_FEED_SUBSCRIBERS 10
 #define PEER_FEED_PER_SECOND 20000
 
@@ -56,6 +61,17 @@ void peer_report(size_t count);
 void peer_requests(const struct peer *peer, void (*send)(const struct peer *, void *),
                    void (*receive)(const struct peer *, void *), void *socket);
 
+/* peer_crowd_publish, peer_crowd_receive - the loops of crowd-pub and crowd-sub. @send and @receive
+ * handle one message, and @pacer is the socket of the URL's second part. */
+_Noreturn void peer_crowd_publish(const struct peer *peer,
+                                  void (*send)(const struct peer *, void *),
+                                  void (*receive)(const struct peer *, void *), void *socket,
+                                  void *pacer);
+_Noreturn void peer_crowd_receive(const struct peer *peer,
+                                  void (*send)(const struct peer *, void *),
+                                  void (*receive)(const struct peer *, void *), void **sockets,
+                                  void *pacer);
+
 /* peer_feed_pace - sleep until publication @index is due, counted from peer_start, and put the time
  * into the body. */
 void peer_feed_pace(const struct peer *peer, size_t index);
@@ -63,7 +79,7 @@ void peer_feed_pace(const struct peer *peer, size_t index);
 void peer_feed_note(const struct peer *peer, size_t index, const void *body);
 /* peer_feed_own_topic - the subscription by which this process is counted. It starts with "u". */
 const char *peer_feed_own_topic(void);
-/* peer_feed_sides - the two sides of feed-proxy. */
+/* peer_feed_sides - the two parts of the URL. */
 void peer_feed_sides(const struct peer *peer, struct peer *out_front, struct peer *out_back);
 
 /* peer_pin - move the calling thread to the @index-th processor that the program started with. */

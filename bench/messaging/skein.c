@@ -205,6 +205,37 @@ pull(const struct peer *peer)
     skein_msgt_close(socket);
 }
 
+static void
+publish_one(const struct peer *peer, void *socket)
+{
+    peer_require(skein_msgt_publish(socket, "t", peer->body, peer->size, -1) == 0);
+}
+
+static void
+crowd_pub(const struct peer *peer)
+{
+    struct peer front, back;
+    peer_feed_sides(peer, &front, &back);
+    struct skein_msgt *socket = open_threaded(&front, SKEIN_MSG_PUB, true);
+    struct skein_msgt *pacer = open_threaded(&back, SKEIN_MSG_PULL, true);
+    peer_require(skein_msgt_wait_subscribers(socket, "t", 1, PEER_FANOUT_SUBSCRIBERS, -1) == 0);
+    peer_crowd_publish(peer, publish_one, receive_one, socket, pacer);
+}
+
+static void
+crowd_sub(const struct peer *peer)
+{
+    struct peer front, back;
+    void *sockets[PEER_FANOUT_SUBSCRIBERS];
+    peer_feed_sides(peer, &front, &back);
+    for (size_t i = 0; i < PEER_FANOUT_SUBSCRIBERS; i++) {
+        sockets[i] = open_threaded(&front, SKEIN_MSG_SUB, false);
+        peer_require(skein_msgt_subscribe(sockets[i], "t", 1) == 0);
+    }
+    peer_crowd_receive(peer, send_one, receive_one, sockets,
+                       open_threaded(&back, SKEIN_MSG_PUSH, false));
+}
+
 /* ---- a feed behind a proxy, whose subscribers are threads or fibers ---- */
 
 static struct skein_msgt *
@@ -316,6 +347,8 @@ const struct peer_mode peer_modes[] = {
     {"req", req},
     {"push", push},
     {"pull", pull},
+    {"crowd-pub", crowd_pub},
+    {"crowd-sub", crowd_sub},
     {"feed-pub", feed_pub},
     {"feed-proxy", feed_proxy},
     {"prompt-feed-pub", prompt_feed_pub},

@@ -178,6 +178,27 @@ fanout_sub(const struct peer *peer)
 }
 
 static void
+crowd_pub(const struct peer *peer)
+{
+    struct peer front, back;
+    peer_feed_sides(peer, &front, &back);
+    void *pacer = open_socket(&back, ZMQ_PULL, true);
+    peer_crowd_publish(peer, send_one, receive_one, open_publisher(&front, PEER_FANOUT_SUBSCRIBERS),
+                       pacer);
+}
+
+static void
+crowd_sub(const struct peer *peer)
+{
+    struct peer front, back;
+    void *sockets[PEER_FANOUT_SUBSCRIBERS];
+    peer_feed_sides(peer, &front, &back);
+    for (size_t i = 0; i < PEER_FANOUT_SUBSCRIBERS; i++)
+        sockets[i] = open_subscriber(&front, "x");
+    peer_crowd_receive(peer, send_one, receive_one, sockets, open_socket(&back, ZMQ_PUSH, false));
+}
+
+static void
 feed_pub(const struct peer *peer)
 {
     void *socket = open_socket(peer, ZMQ_XPUB, true);
@@ -224,6 +245,8 @@ const struct peer_mode peer_modes[] = {
     {"inproc", inproc},
     {"fanout-pub", fanout_pub},
     {"fanout-sub", fanout_sub},
+    {"crowd-pub", crowd_pub},
+    {"crowd-sub", crowd_sub},
     {"feed-pub", feed_pub},
     {"feed-proxy", feed_proxy},
     {"feed-sub", feed_sub},

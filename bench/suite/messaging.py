@@ -20,13 +20,15 @@ from .session import (
     number, ratios, spread, status_bytes,
 )  # fmt: skip
 
-PROGRAMS = {"threads": "skein", "skein": "skein", "libzmq": "zmq", "nng": "nng", "bare": "bare"}
+PROGRAMS = {"threads": "skein", "skein": "skein", "libzmq": "zmq", "nng": "nng", "bare": "bare",
+            "bare thread": "bare"}
 MSGPEER = Path(os.environ.get("SKEIN_MSGPEER") or CACHE / "msgpeer/release/msgpeer")
 WARMUP_COUNT = 1000
 RUN_SECONDS_MAX = 300
 IDLE_PEERS = 1000
 FEED_SUBSCRIBERS = 10
 FEED_COUNT = 100_000
+CROWD_BURSTS = 60
 # The title, the program, whether gathering is off in the publisher and in the proxy, and the subscribers.
 FEEDS = {
     "prompt": ("Skein from threads, default settings", "skein", True, True, "feed-sub"),
@@ -85,8 +87,8 @@ def command(session: Session, system: str, case: Case, mode: str, url: str, coun
         shape += ["--quic-packet-bytes", 1452] if system == "ethernet" else []
         return [session.program("skein"), "msg", "bench", mode, "--listen" if listens else "--connect",
                 url, *shape, "--json"]
-    return [session.program(f"bench/bench_msg_{PROGRAMS[system]}"), mode, url, case.size, count,
-            case.outstanding, int(case.poll)]
+    return [session.program(f"bench/bench_msg_{PROGRAMS[system]}"), "threaded-" * (system == "bare thread") + mode,
+            url, case.size, count, case.outstanding, int(case.poll)]
 
 
 class Process:
@@ -106,6 +108,15 @@ class Process:
         line = self.child.stderr.readline().decode()
         if "ready" not in line and "listening" not in line:
             raise Failed(f"{' '.join(self.words)}: {line.strip()}")
+
+    def report(self) -> Run:
+        """The result of a program that goes on running."""
+        assert self.child.stdout
+        line = self.child.stdout.readline()
+        if not line:
+            self.finish()
+            raise Failed(f"{' '.join(self.words)} printed nothing")
+        return dict(json.loads(line))
 
     def finish(self, kill: bool = False) -> Run:
         assert self.child.stdout and self.child.stderr
@@ -176,16 +187,20 @@ def idle_peer_bytes(session: Session) -> float:
     return (sizes[1] - sizes[0]) / IDLE_PEERS
 
 
+def allow_all_descriptors() -> None:
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
 def fibers(session: Session) -> None:
     """Two processes talk over TCP, each pinned to one core. Skein runs in fibers with its default
     options. "Bare" means plain sockets without a messaging library. Up to 2,048 requests are
     outstanding, and publishers block instead of dropping messages. libzmq cannot busy-poll, so it
     blocks in both round-trip rows. An idle peer adds {idle} KiB to a Skein server's resident
-    memory."""
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    memory. CPU time is that of both ends."""
+    allow_all_descriptors()
     others = ["nng", *["msg-rs"] * MSGPEER.exists(), "bare"]
-    rows = session.table("case", "Skein", "libzmq", "ratio", *others)
+    rows = session.table("case", "Skein", "libzmq", "ratio", *others, "CPU, Skein/libzmq")
     for case, more in [
         (REQUESTS_64, ("nng", "msg-rs", "bare")),
         (REQUESTS_64K, ("nng", "msg-rs", "bare")),
@@ -200,8 +215,13 @@ def fibers(session: Session) -> None:
     ]:
         runs = compare(session, case, "skein", "libzmq", *more)
         factors = ratios(runs["skein"], runs["libzmq"], case.figure)
+        has_cpu = case.modes in (RR, PP, PS) and not case.poll
         rows.append([case.title, mean(runs["skein"], case.figure), mean(runs["libzmq"], case.figure),
-                     estimate(factors), *(mean(runs.get(name), case.figure) for name in others)])
+                     estimate(factors), *(mean(runs.get(name), case.figure) for name in others),
+                     estimate(ratios(runs["skein"], runs["libzmq"], "cpu_us")) if has_cpu else ""])
+        if case == REQUESTS_64K:
+            session.target("CPU of fibers to bare sockets, requests of 64 KiB",
+                           ratios(runs["skein"], runs["bare"], "cpu_us"), 1.4, 1.2)
         if case in HEADLINES:
             session.headline(case.title.split(",")[0] + ", fibers", "libzmq", factors)
     session.result.values["idle"] = number(idle_peer_bytes(session) / 1024)
@@ -210,21 +230,59 @@ def fibers(session: Session) -> None:
 def threads(session: Session) -> None:
     """The same cases run through `skein/msg_thread.h`, with one call for each message. Each
     process's application thread and I/O thread share one core. Both libraries send bodies of 64 KiB
-    without copying them."""
-    rows = session.table("case", "Skein", "Skein/libzmq", "Skein/bare sockets",
-                         "CPU of both ends, Skein/libzmq")
+    without copying them. For small messages, the bare loop has I/O threads too, and takes a lock in
+    each call. The 1,000 subscribers share a second process, and get bursts of 50 messages."""
+    rows = session.table("case", "Skein", "Skein/libzmq", "CPU, Skein/libzmq", "CPU, Skein/bare")
     for case in REQUESTS_64, REQUESTS_64K, PUSH_64, PUSH_64K, TRIP:
-        runs = compare(session, case, "threads", "libzmq", "bare")
+        bare = "bare" if case.size == 65536 else "bare thread"
+        runs = compare(session, case, "threads", "libzmq", bare)
+        to_libzmq, to_bare = (ratios(runs["threads"], runs[other], "cpu_us") for other in ("libzmq", bare))
         factors = ratios(runs["threads"], runs["libzmq"], case.figure)
         rows.append([case.title, mean(runs["threads"], case.figure), estimate(factors),
-                     estimate(ratios(runs["threads"], runs["bare"], case.figure)),
-                     estimate(ratios(runs["threads"], runs["libzmq"], "cpu_us"))])
+                     estimate(to_libzmq), estimate(to_bare)])
+        if case == REQUESTS_64K:
+            session.target("CPU of threads to bare sockets, requests of 64 KiB", to_bare, 1.7, 1.3)
+        elif case == PUSH_64:
+            session.target("CPU of threads to libzmq, push/pull of 64 B", to_libzmq, 0.45, 0.3)
         if case.size == 65536:
             session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, 0.9, 1.5)
         elif case != TRIP:
             session.target(f"threads to libzmq, {case.title.split(',')[0]}", factors, None, 3)
         if case in HEADLINES:
             session.headline(case.title.split(",")[0] + ", threads", "libzmq", factors)
+    rows.extend(crowd_rows(session))
+
+
+def measure_crowd(session: Session, system: str) -> Run:
+    case = Case("", ("crowd-pub", "crowd-sub"), 64, max(int(CROWD_BURSTS * session.form.scale), 2))
+    url = f"tcp://127.0.0.1:{free_port()},tcp://127.0.0.1:{free_port()}"
+    listener, dialer = (command(session, system, case, mode, url, case.count) for mode in case.modes)
+    processes = [Process(listener, CPUS[:1])]
+    try:
+        for _ in range(2):
+            processes[0].wait_ready()
+        processes.append(Process(dialer, CPUS[1:2]))
+        subscribers, publisher = processes[1].report(), processes[0].report()
+        return {"publisher": publisher["cpu_ns"], "subscribers": subscribers["cpu_ns"],
+                "memory": status_bytes(processes[1].child.pid, "VmRSS") / 1e6}
+    finally:
+        for process in processes:
+            process.finish(kill=True)
+
+
+def crowd_rows(session: Session) -> list[list[str]]:
+    """Publishing and subscribing are measured apart, because their costs differ severalfold."""
+    allow_all_descriptors()
+    runs = session.turns(["threads", "libzmq"], lambda system: measure_crowd(session, system))
+    rows = []
+    for title, figure, floor in [("publishing to 1,000 subscribers, CPU ns for each", "publisher", None),
+                                 ("their receiving, CPU ns", "subscribers", 1.8),
+                                 ("their memory, MB", "memory", 1.6)]:
+        factors = ratios(runs["threads"], runs["libzmq"], figure)
+        rows.append([title, mean(runs["threads"], figure), estimate(factors), "", ""])
+        if floor:
+            session.target(f"1,000 subscribers to libzmq, {'memory' if figure == 'memory' else 'CPU'}", factors, floor, 1)
+    return rows
 
 
 def measure_feed(session: Session, system: str) -> Run:

@@ -54,6 +54,6 @@ def messaging(bench: Bench) -> Iterator[Row]:
         for size in bench.sizes(*sizes):
             yield Row(feature + name, size, "libzmq with CURVE", bench.alone("msg", "skein", "push", size, *words),
                       bench.alone("msg", "peer", "push", size, tcp, "curve"))
-    yield from bench.pair("publishing to each of {count} subscribers", "libzmq", "msg", "fan-out", (100, 1000), tcp)
+    yield from bench.pair("publishing and receiving in one process, each of {count} subscribers", "libzmq", "msg", "fan-out", (100, 1000), tcp)
     yield from bench.pair("publishing to one of {count} topics", "libzmq", "msg", "topics", (10_000, 100_000), tcp)
     yield from bench.pair("subscribing to each of {count} topics", "libzmq", "msg", "subscribe", (1000, 10_000), "ipc://topics-{port}-")
