@@ -41,10 +41,15 @@ extern "C" {
  * sends exceed their queue by up to 16 MiB, and beyond that return -EDEADLK after 10 s.
  *
  * Messages pass to and from the thread through queues of up to 256 KiB in each
- * direction, so a burst costs one wake-up and not one for each message. Close a socket before the
- * process exits, or what it has queued is lost. After fork, the child can open new sockets;
- * inherited ones return -SKEIN_ECLOSED, and their listeners are closed in the child. Connections
- * and quic:// addresses stay open there until it ends or calls exec.
+ * direction, so a burst costs one wake-up and not one for each message. After fork, the child can
+ * open new sockets; inherited ones return -SKEIN_ECLOSED, and their listeners are closed in the
+ * child. Connections and quic:// addresses stay open there until it ends or calls exec.
+ *
+ * If a socket is still open at exit(3) or the return from main, the process waits up to 10 s while
+ * its messages are delivered, or 5 s without progress, and logs on standard error what is dropped.
+ * It no longer uses the program's memory or callbacks then. So a socket drops its queue if a lent
+ * body is still in use, and it makes no new connection that needs a hook or transport_options.
+ * Close a socket to avoid these limits, and to learn whether its messages have arrived.
  */
 
 struct skein_msgt;

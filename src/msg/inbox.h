@@ -24,6 +24,14 @@ void msg_inbox_discard(struct skein_msg_socket *socket);
  */
 uint64_t msg_inbox_discard_expired(struct skein_msg_socket *socket);
 
+/* msg_inbox_peek - show up to @count of the next messages in place. **Returns** how many there are;
+ * 0 also if they need skein_msg_recv_batch, because senders take turns or a receive has more to do.
+ */
+size_t msg_inbox_peek(const struct skein_msg_socket *socket, const struct skein_msg **out_messages,
+                      size_t count);
+/* msg_inbox_skip - take and release @count messages that msg_inbox_peek has just shown. */
+void msg_inbox_skip(struct skein_msg_socket *socket, size_t count);
+
 /* msg_lane_join - give a peer that has become ready its lane. */
 void msg_lane_join(struct msg_peer *peer);
 /* msg_lane_leave - the peer adds no more messages. */

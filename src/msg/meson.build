@@ -78,7 +78,7 @@ else
   msg_sources += files('wire/curve_off.c')
 endif
 msg_sources += files(
-  'thread/background.c', 'thread/calls.c', 'thread/condition.c', 'thread/handoff.c',
+  'thread/background.c', 'thread/calls.c', 'thread/condition.c', 'thread/exit.c', 'thread/handoff.c',
   'thread/inbox.c', 'thread/job.c', 'thread/mailbox.c', 'thread/outbox.c', 'thread/poll.c',
   'thread/proxy.c', 'thread/request.c', 'thread/socket.c', 'thread/subscribe.c')
 msg_lib = static_library('skein_msg', msg_sources, include_directories: inc,

@@ -445,15 +445,20 @@ msg_peer_has_room(const struct msg_peer *peer, size_t bytes)
  * the additional writes. */
 #define MSG_BURST_BYTES_MAX ((size_t)14 << 20)
 
+/* From this size on, a message belongs to a batch of bulk_batch_bytes. */
+#define MSG_LARGE_BYTES ((size_t)8 << 10)
+
 /* msg_peer_count_burst - count @bytes toward the current batch, and ask the sender to yield once
- * the batch is full. Dropped messages count too. */
+ * the batch is full. Dropped messages count too. A batch of large messages is larger, because each
+ * would otherwise get a write of its own. */
 static inline void
 msg_peer_count_burst(struct msg_peer *peer, size_t bytes)
 {
     struct skein_msg_socket *socket = peer->socket;
     peer->burst_bytes += bytes;
     socket->burst_bytes += bytes;
-    if (MSG_UNLIKELY(peer->burst_bytes >= socket->batch_bytes ||
+    if (MSG_UNLIKELY((peer->burst_bytes >= socket->batch_bytes &&
+                      (bytes < MSG_LARGE_BYTES || peer->burst_bytes >= socket->bulk_batch_bytes)) ||
                      socket->burst_bytes >= MSG_BURST_BYTES_MAX)) {
         peer->burst_bytes = socket->burst_bytes = 0;
         socket->yield_due = true;

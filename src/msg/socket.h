@@ -214,6 +214,7 @@ struct skein_msg_socket {
     bool closing;
     bool yield_due; /* a batch is full, so the sender should let the writers run */
     size_t batch_bytes, burst_bytes;
+    size_t bulk_batch_bytes; /* the size of a batch that ends with a large body */
     /* The most bytes in a send queue; later messages wait in the backlog. */
     size_t committed_bytes_max;
     size_t read_bytes_max;
@@ -290,6 +291,9 @@ struct msg_endpoint {
     struct skein_scope scope; /* the fiber that accepts or dials, and those of the connections */
     char url[SKEIN_MSG_URL_BYTES];
     char address[SKEIN_MSG_URL_BYTES];
+    size_t hook_count;    /* the connections that are in its hook */
+    bool has_hook_stream; /* its hook has put a stream of its own around a connection */
+    bool is_sealed;       /* it makes no new connections (msg_endpoints_seal) */
 
     /* Only a dialer uses the remaining fields. */
     struct skein_waitq ended;
@@ -354,6 +358,19 @@ struct msg_shard *msg_shard_current(void);
 
 /* msg_endpoints_close - close every endpoint, and wait for the fibers of all connections. */
 void msg_endpoints_close(struct skein_msg_socket *socket);
+
+/* How far a socket's endpoints depend on the application's memory and code. */
+enum msg_dependence {
+    MSG_DEPENDS_TO_CONNECT, /* at most new connections do, which msg_endpoints_seal prevents */
+    MSG_DEPENDS_TO_RUN,     /* only closing is independent */
+    MSG_DEPENDS_TO_CLOSE,
+};
+
+enum msg_dependence msg_endpoints_dependence(const struct skein_msg_socket *socket);
+
+/* msg_endpoints_seal - end and prevent the handshakes that would use what the application has lent
+ * to an endpoint. **Returns** whether the socket has a peer, or can still get one. */
+bool msg_endpoints_seal(struct skein_msg_socket *socket);
 
 /* msg_patterns_match - whether a socket of @pattern can talk to one of @remote. */
 bool msg_patterns_match(enum skein_msg_pattern pattern, enum skein_msg_pattern remote);

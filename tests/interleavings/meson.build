@@ -14,7 +14,7 @@ checked_files = ['core/smp/call.c', 'core/smp/call_post.c', 'core/smp/call_serve
 checked_subjects = ['shards', 'helpers']
 checked_deps = [core]
 if have_msg
-  foreach name : ['calls', 'condition', 'handoff', 'inbox', 'job', 'mailbox', 'outbox', 'poll', 'proxy',
+  foreach name : ['calls', 'condition', 'exit', 'handoff', 'inbox', 'job', 'mailbox', 'outbox', 'poll', 'proxy',
       'request', 'socket', 'subscribe']
     checked_files += 'msg/thread' / name + '.c'
   endforeach

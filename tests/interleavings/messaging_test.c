@@ -15,6 +15,7 @@
 /* ---- the background thread, as one of the checker's shards ---- */
 
 static struct skein_runtime *runtime;
+static struct skein_list sockets;
 static struct skein_msg_socket *partner; /* the other end, on the same shard */
 static enum skein_msg_pattern partner_pattern;
 
@@ -31,6 +32,7 @@ shard_main(void *arg)
 int
 background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BYTES_MAX])
 {
+    list_init(&sockets);
     runtime = shards_open(1, PORT_FENCE_BOTH, 4);
     runtime->ports[0]->shard->pool = pool_open(0, -1, 0);
     shards_start(0, shard_main);
@@ -51,6 +53,19 @@ void
 background_post(struct background *background, void (*fn)(void *arg), void *arg)
 {
     CHECK(skein_thread_post(runtime, 0, fn, arg) == 0);
+}
+
+bool
+background_try_post(struct background *background, void (*fn)(void *arg), void *arg)
+{
+    background_post(background, fn, arg);
+    return true;
+}
+
+struct skein_list *
+background_sockets(struct background *background)
+{
+    return &sockets;
 }
 
 int
@@ -225,6 +240,21 @@ shutdown_ends_receive(void)
     close_pair();
 }
 
+/* The message may be in the outbox, in the pump's hand or with the socket when the exit begins. */
+static void
+exit_delivers(void)
+{
+    open_pair(SKEIN_MSG_PUSH, SKEIN_MSG_PULL, 1);
+    struct skein_msg message = skein_msg_of("a", 1);
+    CHECK(skein_msgt_send(own, &message, -1) == 0);
+    msgt_exit(own->background, false);
+    checker_branch(false);
+    background_call_surely(NULL, count_received, NULL);
+    CHECK(received_count == 1 && own->is_exiting);
+    own->is_exiting = false; /* a real process would end here */
+    CHECK(skein_msgt_close(own) == 0);
+}
+
 /* ---- the parts alone, with more threads ---- */
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -295,18 +325,42 @@ last_user_frees_chunk(void)
         checker_join(threads[i]);
 }
 
+static void *
+read_and_release_taken(void *arg)
+{
+    const struct handoff_record *record = arg;
+    CHECK(*(const char *)record->message.body.data == 'a');
+    handoff_release_taken(arg);
+    return NULL;
+}
+
+/* The second message gets the first one's record, and the next burst overwrites the chunk, if they
+ * have been released by then. */
+static void
+chunk_is_reused_after_last_user(void)
+{
+    struct handoff queue = {0};
+    struct skein_msg first = skein_msg_of("a", 1), next = skein_msg_of("b", 1);
+    unsigned threads[3];
+    for (unsigned i = 0; i < 3; i++)
+        CHECK(handoff_push_packed(&queue, &first) == queue.first);
+    for (unsigned i = 0; i < 3; i++)
+        threads[i] = checker_start(read_and_release_taken, handoff_take(&queue));
+    CHECK(handoff_push_packed(&queue, &next) && handoff_push_packed(&queue, &next));
+    CHECK(handoff_deinit(&queue) == 2);
+    for (unsigned i = 0; i < 3; i++)
+        checker_join(threads[i]);
+}
+
 int
 main(int argc, char **argv)
 {
     static const struct checker_case cases[] = {
-        {CASE(thread_sends_twice)},
-        {CASE(thread_receives)},
-        {CASE(thread_receives_twice)},
-        {CASE(call_returns)},
-        {CASE(shutdown_ends_receive)},
-        {CASE(broadcast_wakes_waiter)},
-        {CASE(broadcast_wakes_two_waiters), .detour_count_max = 3},
-        {CASE(last_user_frees_chunk)},
+        {CASE(thread_sends_twice)},     {CASE(thread_receives)},
+        {CASE(thread_receives_twice)},  {CASE(call_returns)},
+        {CASE(shutdown_ends_receive)},  {CASE(exit_delivers)},
+        {CASE(broadcast_wakes_waiter)}, {CASE(broadcast_wakes_two_waiters), .detour_count_max = 3},
+        {CASE(last_user_frees_chunk)},  {CASE(chunk_is_reused_after_last_user)},
     };
     return checker_main(cases, BASE_COUNT_OF(cases), argc, argv);
 }

@@ -3,6 +3,8 @@ test('msg/thread', executable('msg_thread_test', 'thread_test.c', dependencies: 
   suite: 'unit', timeout: 120)
 test('msg/thread_wait', executable('msg_thread_wait_test', 'thread_wait_test.c',
   dependencies: [msg, cmocka]), suite: 'unit', timeout: 120)
+test('msg/thread_exit', executable('msg_thread_exit_test', 'thread_exit_test.c',
+  dependencies: [msg, cmocka]), suite: ['unit', 'unsanitized'], timeout: 120)
 test('msg/lend', executable('msg_lend_test', 'lend_test.c', dependencies: msg), suite: 'unit',
   timeout: 120)
 test('msg/lend_patterns', executable('msg_lend_patterns_test', 'lend_patterns_test.c',

@@ -3,6 +3,7 @@
  * built-in hooks give the application the peer's name. */
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "skein/msg_auth.h"
@@ -486,11 +487,96 @@ a_large_message_outlives_its_sender_in_the_process(void **state)
     }
 }
 
+/* Each sender's publications have all sizes around the limit of a run, and changing topics. */
+static size_t
+publication_of(unsigned number, char out_topic[16], uint8_t *out_body)
+{
+    size_t bytes = number % 37 == 0 ? SKEIN_MSG_NO_COPY_BYTES - 20 + number % 40 : number % 23;
+    snprintf(out_topic, 16, "t%.*s", (int)(number % 7), "abcdefg");
+    memset(out_body, (int)number, bytes);
+    return bytes;
+}
+
+static void
+expect_numbered(const struct skein_msg *message, unsigned number)
+{
+    uint8_t body[2 * SKEIN_MSG_NO_COPY_BYTES];
+    char topic[16];
+    size_t bytes = publication_of(number, topic, body);
+    assert_true(skein_bytes_equal(message->body, skein_bytes_static(body, bytes)));
+    assert_true(skein_bytes_equal(message->topic, skein_bytes_static(topic, strlen(topic))));
+    assert_non_null(message->identity);
+}
+
+/* Bursts share records and reuse memory. The receiver changes some messages, and keeps others. */
+static void
+kept_messages_outlast_later_bursts(void **state)
+{
+    enum { BURST_COUNT = 60, KEPT_COUNT_MAX = 64 };
+    struct skein_msg_options options = {.prefix_topics = true};
+    struct skein_msgt *pubs[2] = {open_socket(SKEIN_MSG_PUB), open_socket(SKEIN_MSG_PUB)}, *sub;
+    struct skein_msg *kept[KEPT_COUNT_MAX], *message;
+    unsigned kept_numbers[KEPT_COUNT_MAX], kept_count = 0, sent = 0, received[2] = {0};
+    uint64_t first_peer = 0;
+    assert_int_equal(skein_msgt_open(&sub, SKEIN_MSG_SUB, &options, NULL), 0);
+    assert_int_equal(skein_msgt_subscribe(sub, "t", 1), 0);
+    for (unsigned i = 0; i < 2; i++) {
+        link_sockets(pubs[i], (struct skein_msg_hook){0}, sub,
+                     (struct skein_msg_endpoint_options){0});
+        assert_int_equal(skein_msgt_wait_subscribers(pubs[i], "t", 1, 1, WAIT_MS), 0);
+    }
+    for (unsigned burst = 1; burst <= BURST_COUNT; burst++) {
+        for (unsigned end = sent + burst * burst % 301 + 1; sent < end; sent++) {
+            uint8_t body[2 * SKEIN_MSG_NO_COPY_BYTES];
+            char topic[16];
+            size_t bytes = publication_of(sent, topic, body);
+            for (unsigned i = 0; i < 2; i++)
+                assert_int_equal(skein_msgt_publish(pubs[i], topic, body, bytes, WAIT_MS), 0);
+        }
+        for (bool keeps = burst % 3 == 0; received[0] + received[1] < 2 * sent;) {
+            assert_int_equal(skein_msgt_recv(sub, &message, WAIT_MS), 0);
+            first_peer = first_peer ? first_peer : message->peer;
+            unsigned number = received[message->peer != first_peer]++;
+            expect_numbered(message, number);
+            if (keeps && (number % 5 == 0 || number + 1 == sent)) {
+                keeps = false;
+                kept_numbers[kept_count] = number;
+                kept[kept_count++] = message;
+            } else {
+                *message = (struct skein_msg){0};
+                skein_msgt_release(message);
+            }
+        }
+    }
+    skein_msgt_close(sub);
+    skein_msgt_close(pubs[0]);
+    skein_msgt_close(pubs[1]);
+    for (unsigned i = 0; i < kept_count; i++) {
+        expect_numbered(kept[i], kept_numbers[i]);
+        skein_msgt_release(kept[i]);
+    }
+}
+
+static void
+every_message_of_a_burst_is_counted_at_close(void **state)
+{
+    struct skein_msgt *push = open_socket(SKEIN_MSG_PUSH);
+    struct skein_msg message = skein_msg_of("job", 3);
+    struct skein_msg_close_report report;
+    for (unsigned i = 0; i < 1000; i++)
+        assert_int_equal(skein_msgt_send(push, &message, WAIT_MS), 0);
+    assert_int_equal(skein_msgt_shutdown(push, 0, &report), -SKEIN_ETIMEDOUT);
+    assert_int_equal(report.unsent_count, 1000);
+    skein_msgt_close(push);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(senders_keep_their_order),
+        cmocka_unit_test(kept_messages_outlast_later_bursts),
+        cmocka_unit_test(every_message_of_a_burst_is_counted_at_close),
         cmocka_unit_test(replies_find_their_thread),
         cmocka_unit_test(the_first_request_keeps_its_parts),
         cmocka_unit_test(a_full_socket_pushes_back_and_reports),

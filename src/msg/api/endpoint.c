@@ -8,6 +8,7 @@
 #include "base/options.h"
 #include "base/usage.h"
 #include "msg/dialect.h"
+#include "msg/transport/builtin.h"
 #include "net/dialer.h"
 #include "obs/log.h"
 
@@ -81,6 +82,10 @@ accept_main(void *arg)
         struct skein_stream *stream = NULL;
         int rc = endpoint->options.transport->accept(endpoint->listener, &stream);
         bool was_accepted = rc == 0;
+        if (was_accepted && endpoint->is_sealed) {
+            skein_stream_close(stream);
+            continue;
+        }
         if (was_accepted && (rc = msg_peer_start(endpoint, stream)) < 0)
             skein_stream_close(stream);
         if (rc == 0 || skein_cancelled()) {
@@ -108,7 +113,7 @@ dial_main(void *arg)
     struct skein_msg_socket *socket = endpoint->socket;
     const struct skein_msg_options *options = &socket->options;
     struct net_redial redial = net_redial_of(options->reconnect_ns_min, options->reconnect_ns_max);
-    while (!socket->closing || msg_socket_needs_peer(socket)) {
+    while (!endpoint->is_sealed && (!socket->closing || msg_socket_needs_peer(socket))) {
         endpoint->was_useful = false;
         int rc = msg_peer_start(endpoint, NULL);
         if (rc < 0) {
@@ -501,6 +506,40 @@ skein_msg_endpoint_close(struct skein_msg_socket *socket, int endpoint)
     OBJECT_CHECK(socket);
     OWNER_CHECK(socket->shard);
     return msg_endpoint_close_by(socket, endpoint, skein_deadline_in(socket->options.linger_ns));
+}
+
+enum msg_dependence
+msg_endpoints_dependence(const struct skein_msg_socket *socket)
+{
+    enum msg_dependence result = MSG_DEPENDS_TO_CONNECT;
+    list_for_each (link, &socket->endpoints) {
+        const struct msg_endpoint *endpoint = LIST_ENTRY(link, struct msg_endpoint, link);
+        const struct skein_msg_transport *transport = endpoint->options.transport;
+        if (endpoint->hook_count > 0 || endpoint->has_hook_stream ||
+            !msg_transport_is_builtin(transport))
+            return MSG_DEPENDS_TO_CLOSE;
+        /* QUIC's handshakes, with their callback, precede the accept. */
+        if (transport == &msg_transport_quic && endpoint->place.listens && endpoint->place.options)
+            result = MSG_DEPENDS_TO_RUN;
+    }
+    return result;
+}
+
+bool
+msg_endpoints_seal(struct skein_msg_socket *socket)
+{
+    bool may_connect = false;
+    list_for_each (link, &socket->endpoints) {
+        struct msg_endpoint *endpoint = LIST_ENTRY(link, struct msg_endpoint, link);
+        const struct skein_msg_endpoint_options *options = &endpoint->options;
+        endpoint->is_sealed = options->hook.run || options->zmtp.admit ||
+                              options->transport_options || socket->options.dns;
+        may_connect |= !endpoint->is_sealed;
+        list_for_each (peer_link, &endpoint->peers)
+            if (endpoint->is_sealed && peer_of(peer_link)->state == PEER_HANDSHAKE)
+                msg_peer_fail(peer_of(peer_link), -SKEIN_ECLOSED, NULL);
+    }
+    return may_connect || socket->peers.count > 0;
 }
 
 void

@@ -139,22 +139,28 @@ release_parts(struct skein_msg *message)
     message->part_count = 0;
 }
 
+static inline void
+release(struct skein_msg *message)
+{
+    if (MSG_UNLIKELY(message->parts))
+        release_parts(message);
+    msg_unref(&message->topic);
+    msg_unref(&message->body);
+    if (message->identity) {
+        struct msg_peer *peer = msg_peer_of(message);
+        if (MSG_UNLIKELY(peer->sender.requests.count > 0))
+            msg_held_on_release(peer, message);
+        msg_peer_unref(peer);
+    }
+}
+
 void
 skein_msg_release(struct skein_msg *messages, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         struct skein_msg *message = &messages[i];
-        if (MSG_UNLIKELY(message->parts))
-            release_parts(message);
-        msg_unref(&message->topic);
-        msg_unref(&message->body);
+        release(message);
         message->topic.count = message->body.count = 0;
-        if (message->identity) {
-            struct msg_peer *peer = msg_peer_of(message);
-            if (MSG_UNLIKELY(peer->sender.requests.count > 0))
-                msg_held_on_release(peer, message);
-            msg_peer_unref(peer);
-        }
         message->identity = NULL;
         message->internal.queued_bytes = 0; /* the message cannot be replied to any more */
     }
@@ -163,22 +169,25 @@ skein_msg_release(struct skein_msg *messages, size_t count)
 /* ---- taking ---- */
 
 /* Takes @count messages from @lane. A peer whose reading was paused is resumed only once half of
- * its receive budget is free, so that it can read a whole batch. **Returns** the bytes that were
- * freed. */
-static inline uint64_t
+ * its receive budget is free, so that it can read a whole batch. Without @out_messages they are
+ * released. **Returns** the bytes that were freed. */
+static inline __attribute__((always_inline)) uint64_t
 take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
 {
     uint64_t bytes = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct skein_msg *message = msg_lane_at(lane, i);
-        out_messages[i] = *message;
+        struct skein_msg *message = msg_lane_at(lane, i);
         bytes += message->internal.queued_bytes;
-        if (!message->identity)
-            continue;
-        struct msg_peer *peer = msg_peer_of(message);
-        peer->traffic.recv_queue_bytes -= message->internal.queued_bytes;
-        if (peer->paused && peer->traffic.recv_queue_bytes <= peer->recv_bytes_max / 2)
-            msg_wake_all(&peer->resumed);
+        if (message->identity) {
+            struct msg_peer *peer = msg_peer_of(message);
+            peer->traffic.recv_queue_bytes -= message->internal.queued_bytes;
+            if (peer->paused && peer->traffic.recv_queue_bytes <= peer->recv_bytes_max / 2)
+                msg_wake_all(&peer->resumed);
+        }
+        if (out_messages)
+            out_messages[i] = *message;
+        else
+            release(message);
     }
     lane->count -= count;
     /* Restart an empty ring at slot 0, so that the same few slots stay in the processor's cache. */
@@ -186,8 +195,8 @@ take_from(struct msg_lane *lane, struct skein_msg *out_messages, size_t count)
     return bytes;
 }
 
-static inline size_t
-take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count)
+static inline __attribute__((always_inline)) size_t
+take_or_release(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count)
 {
     struct msg_inbox *inbox = &socket->inbox;
     uint64_t bytes = 0;
@@ -196,7 +205,7 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
         struct msg_lane *lane = LIST_ENTRY(inbox->turns.next, struct msg_lane, link);
         bool alone = lane->link.next == &inbox->turns;
         size_t share = alone ? count - taken : 1;
-        bytes += take_from(lane, out_messages + taken, share);
+        bytes += take_from(lane, out_messages ? out_messages + taken : NULL, share);
         taken += share;
         if (lane->count > 0 && alone)
             break;
@@ -216,6 +225,32 @@ take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t cou
     if (socket->requests.capacity > 0)
         msg_wake_all(&socket->room); /* unread outcomes count toward request_count_max */
     return count;
+}
+
+static __attribute__((nonnull)) size_t
+take(struct skein_msg_socket *socket, struct skein_msg *out_messages, size_t count)
+{
+    return take_or_release(socket, out_messages, count);
+}
+
+size_t
+msg_inbox_peek(const struct skein_msg_socket *socket, const struct skein_msg **out_messages,
+               size_t count)
+{
+    const struct skein_list *turns = &socket->inbox.turns;
+    if (socket->inbox.count == 0 || turns->next->next != turns || socket->pool.is_worker ||
+        socket->pattern == SKEIN_MSG_ROUTER || story_is_on())
+        return 0;
+    const struct msg_lane *lane = LIST_ENTRY(turns->next, struct msg_lane, link);
+    *out_messages = msg_lane_at(lane, 0);
+    size_t until_wrap_count = lane->capacity - (size_t)(*out_messages - lane->slots);
+    return msg_min(count, msg_min(lane->count, until_wrap_count));
+}
+
+void
+msg_inbox_skip(struct skein_msg_socket *socket, size_t count)
+{
+    take_or_release(socket, NULL, count);
 }
 
 void

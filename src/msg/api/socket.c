@@ -23,11 +23,11 @@
 #define REQUEST_COUNT_MAX (UINT32_C(1) << 28)
 
 static const struct {
-    size_t batch_bytes, read_bytes;
+    size_t batch_bytes, bulk_batch_bytes, read_bytes;
 } profiles[] = {
-    [SKEIN_MSG_BALANCED] = {64 * KIB, 64 * KIB},
-    [SKEIN_MSG_LATENCY] = {8 * KIB, 16 * KIB},
-    [SKEIN_MSG_THROUGHPUT] = {256 * KIB, 256 * KIB},
+    [SKEIN_MSG_BALANCED] = {64 * KIB, 256 * KIB, 64 * KIB},
+    [SKEIN_MSG_LATENCY] = {8 * KIB, 8 * KIB, 16 * KIB},
+    [SKEIN_MSG_THROUGHPUT] = {256 * KIB, 256 * KIB, 256 * KIB},
 };
 
 #define BIT(name) (1u << SKEIN_MSG_##name)
@@ -214,12 +214,17 @@ choose_sizes(struct skein_msg_socket *socket)
     /* Keep a batch well below the budget, so that a healthy peer can queue several before the
      * overflow policy applies. */
     socket->batch_bytes = msg_min(profiles[options->profile].batch_bytes, budget / 16);
+    socket->bulk_batch_bytes = msg_min(profiles[options->profile].bulk_batch_bytes, budget / 16);
     socket->read_bytes_max = profiles[options->profile].read_bytes;
     socket->committed_bytes_max = SIZE_MAX;
     if (options->overflow == SKEIN_MSG_OVERFLOW_DROP_OLDEST)
         socket->committed_bytes_max = 4 * socket->batch_bytes + 1;
     else if (options->overflow == SKEIN_MSG_OVERFLOW_CONFLATE)
         socket->committed_bytes_max = 2 * socket->batch_bytes + 1;
+    /* A broadcast's batch must fit into the send queue, because a backlog may replace messages. */
+    if (socket->pattern == SKEIN_MSG_PUB || socket->pattern == SKEIN_MSG_BUS ||
+        socket->pattern == SKEIN_MSG_SURVEYOR)
+        socket->bulk_batch_bytes = msg_min(socket->bulk_batch_bytes, socket->committed_bytes_max);
 }
 
 static void

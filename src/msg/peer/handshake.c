@@ -46,7 +46,10 @@ run_hook(struct msg_peer *peer, uint64_t deadline_ns)
         /* The deadline holds even for a hook that ignores it. */
         struct skein_deadline deadline;
         skein_deadline_push(&deadline, deadline_ns);
+        peer->endpoint->hook_count++;
         rc = hook->run(hook->arg, &handshake, deadline_ns);
+        peer->endpoint->hook_count--;
+        peer->endpoint->has_hook_stream |= handshake.stream != peer->stream;
         skein_deadline_pop(&deadline);
     }
     peer->stream = handshake.stream;

@@ -19,12 +19,15 @@
 #define IDLE_NS (100 * MS_NS)
 /* From this message size, a read stops at the expected end of a message, so that no partial message
  * has to be copied to another buffer. */
-#define LARGE_BYTES ((size_t)8 << 10)
-#define LARGE_BUFFER_BYTES ((size_t)256 << 10)
+#define LARGE_BYTES MSG_LARGE_BYTES
+#define LARGE_BUFFER_BYTES MSG_BUFFER_SHARED_BYTES
 /* After this many bulk messages of one size, a read may take several at once. */
 #define STEADY_COUNT 16
 /* A message above this size needs a reservation in the socket's budget before it is read. */
 #define UNRESERVED_BYTES_MAX ((size_t)64 << 10)
+/* let_threads_catch_up explains these. */
+#define LEAD_BYTES_MAX ((size_t)256 << 10)
+#define LEAD_WAIT_NS MS_NS
 #define BEHIND_NS (100 * MS_NS)
 #define PROGRESS_NS (500 * MS_NS)
 #define RESERVE_RETRY_NS (250 * MS_NS)
@@ -388,6 +391,32 @@ wait_for_budget(struct msg_peer *peer)
     }
 }
 
+/*
+ * A fiber takes its messages when the reader yields, but a thread does not. A reader that is always
+ * ready can keep its whole budget ahead of the threads, and then every message passes through
+ * memory that has left the processor's cache. So the reader waits briefly for threads that are
+ * working off this peer's messages, which @taken_count from the previous call shows. The next
+ * message is already there, so they lose no time. A subscriber never waits, because its publisher
+ * might drop messages meanwhile.
+ */
+static void
+let_threads_catch_up(struct msg_peer *peer, uint64_t *taken_count)
+{
+    struct skein_msg_socket *socket = peer->socket;
+    bool is_taking = socket->neighbour.taken_count != *taken_count;
+    bool may_drop = socket->pattern == SKEIN_MSG_SUB || socket->pattern == SKEIN_MSG_BUS ||
+                    socket->pattern == SKEIN_MSG_RESPONDENT || peer->lane->conflates;
+    if (is_taking && !may_drop && peer->traffic.recv_queue_bytes > LEAD_BYTES_MAX) {
+        uint64_t deadline_ns = skein_deadline_in(LEAD_WAIT_NS);
+        peer->paused = true;
+        while (peer->state == PEER_READY && peer->traffic.recv_queue_bytes > LEAD_BYTES_MAX / 2 &&
+               skein_wait(&peer->resumed, deadline_ns) == 0)
+            continue;
+        peer->paused = false;
+    }
+    *taken_count = socket->neighbour.taken_count;
+}
+
 static void
 consume(struct msg_peer *peer)
 {
@@ -424,6 +453,7 @@ msg_reader_run(struct msg_peer *peer)
     struct skein_msg_socket *socket = peer->socket;
     bool inproc = peer->dialect == SKEIN_MSG_DIALECT_MSG && msg_inproc_is(peer->stream);
     size_t batch_bytes = 0;
+    uint64_t taken_count = 0;
     peer->input.buffer_bytes = BUFFER_BYTES_MIN;
     while (peer->state != PEER_FAILED) {
         consume(peer);
@@ -439,6 +469,8 @@ msg_reader_run(struct msg_peer *peer)
         if (batch_bytes >= socket->read_bytes_max / 2) {
             batch_bytes = 0;
             skein_yield();
+            if (socket->pool.is_pumped && !socket->pool.is_worker)
+                let_threads_catch_up(peer, &taken_count);
         }
         size_t n = inproc ? read_inproc(peer) : read_stream(peer);
         if (n == 0)

@@ -10,7 +10,7 @@
 
 #define SHIFT_MIN 8u
 #define SHIFT_MAX 22u
-#define LOAN_WASTE_BYTES_MAX ((size_t)256 << 10)
+#define SLACK_SHIFT_MIN 15u
 
 #ifdef CONTEXT_ASAN
 #define CACHE_BYTES_MAX ((size_t)1) /* recycling would hide a use after release */
@@ -36,9 +36,17 @@ struct msg_buffers {
     bool closed;
 };
 
+static size_t
+capacity_of(unsigned shift)
+{
+    return ((size_t)1 << shift) + (shift >= SLACK_SHIFT_MIN ? MSG_BUFFER_SLACK_BYTES : 0);
+}
+
 static unsigned
 shift_for(size_t bytes)
 {
+    if (bytes > (size_t)1 << SLACK_SHIFT_MIN)
+        bytes -= MSG_BUFFER_SLACK_BYTES;
     return bytes <= 1u << SHIFT_MIN ? SHIFT_MIN : 64 - (unsigned)__builtin_clzll(bytes - 1);
 }
 
@@ -103,7 +111,7 @@ msg_buffer_alloc(struct msg_buffers *buffers, size_t bytes)
     unsigned shift = shift_for(bytes);
     struct buffer *buffer = NULL;
     if (shift <= SHIFT_MAX) {
-        bytes = (size_t)1 << shift;
+        bytes = capacity_of(shift);
         buffer = buffers->free[shift];
     }
     if (buffer) {
@@ -156,7 +164,7 @@ struct msg_loan *
 msg_loan_open(struct skein_bytes_buf *buf, size_t used_bytes)
 {
     struct buffer *buffer = buffer_of(buf);
-    if (!buffer || (buffer->bytes > LOAN_WASTE_BYTES_MAX && buffer->bytes / 4 > used_bytes))
+    if (!buffer || (buffer->bytes > MSG_BUFFER_SHARED_BYTES && buffer->bytes / 4 > used_bytes))
         return NULL;
     atomic_fetch_add_explicit(&buffer->loan.holder_count, 1, memory_order_relaxed);
     return &buffer->loan;

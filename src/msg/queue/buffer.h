@@ -12,6 +12,11 @@
  * drains, and the page faults that follow cost more than moving the messages does.
  */
 
+/* A large buffer has this much more, so that bodies of a power of two fit with their headers. */
+#define MSG_BUFFER_SLACK_BYTES ((size_t)512)
+/* The size of the buffer that several large messages share. */
+#define MSG_BUFFER_SHARED_BYTES (((size_t)256 << 10) + MSG_BUFFER_SLACK_BYTES)
+
 struct msg_buffers;
 
 struct msg_buffers *msg_buffers_open(void);

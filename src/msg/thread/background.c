@@ -7,15 +7,20 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include "base/mem.h"
+#include "base/units.h"
 #include "core/backend/thread.h"
 #include "msg/queue/spare.h"
+#include "msg/thread/socket.h"
 #include "msg/transport/fork.h"
 #include "skein/fiber.h"
 
 /* The limit of concurrent calls. Each thread that waits in background_call uses one. */
 #define CALL_COUNT_MAX 4096
+/* How often an exiting thread tries to take the lock, a millisecond apart. */
+#define EXIT_ATTEMPT_COUNT_MAX 500
 
 struct background {
     pthread_t thread;
@@ -29,6 +34,7 @@ struct background {
     int failure;
     char why[SKEIN_WHY_BYTES_MAX];
     struct skein_waitq stop;
+    struct skein_list sockets;
     atomic_bool has_callbacks;
     /* The time of the unanswered probe; 0 once the thread has answered. */
     _Atomic uint64_t probed_ns;
@@ -36,6 +42,7 @@ struct background {
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct background *current;
+static atomic_bool was_used;
 
 static void
 before_fork(void)
@@ -67,6 +74,27 @@ watch_forks(void)
     pthread_atfork(before_fork, after_fork_in_parent, after_fork_in_child);
 }
 
+/*
+ * This is a destructor and no handler of atexit, so that it runs after the program's own handlers
+ * and destructors, which may still use and close their sockets. The lock keeps the thread from
+ * being stopped meanwhile. It is only tried, because a signal handler that calls exit may have
+ * interrupted its holder.
+ */
+static __attribute__((destructor(101))) void
+on_process_exit(void)
+{
+    if (!atomic_load(&was_used))
+        return;
+    for (unsigned count = 1; pthread_mutex_trylock(&lock) != 0; count++) {
+        if (count == EXIT_ATTEMPT_COUNT_MAX)
+            return;
+        nanosleep(&(struct timespec){.tv_nsec = MS_NS}, NULL);
+    }
+    if (current)
+        msgt_exit(current, pthread_equal(pthread_self(), current->thread));
+    pthread_mutex_unlock(&lock);
+}
+
 static void
 announce_start(struct background *background)
 {
@@ -82,6 +110,7 @@ shard_main(void *arg)
     struct background *background = arg;
     msg_fork_watch_thread();
     skein_waitq_init(&background->stop);
+    list_init(&background->sockets);
     background->runtime = skein_runtime_self();
     announce_start(background);
     return skein_wait(&background->stop, SKEIN_NEVER);
@@ -145,6 +174,7 @@ background_acquire(struct background **out_background, char out_why[SKEIN_WHY_BY
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, watch_forks);
+    atomic_store(&was_used, true);
     int rc = 0;
     pthread_mutex_lock(&lock);
     if (!current) {
@@ -209,6 +239,18 @@ background_post(struct background *background, void (*fn)(void *arg), void *arg)
     skein_assert(rc == 0);
 }
 
+bool
+background_try_post(struct background *background, void (*fn)(void *arg), void *arg)
+{
+    return skein_thread_post(background->runtime, 0, fn, arg) == 0;
+}
+
+struct skein_list *
+background_sockets(struct background *background)
+{
+    return &background->sockets;
+}
+
 void
 background_note_callback(struct background *background)
 {
@@ -233,7 +275,7 @@ background_stalled_ns(struct background *background, uint64_t now_ns)
     uint64_t probed_ns = 0;
     if (!atomic_compare_exchange_strong(&background->probed_ns, &probed_ns, now_ns))
         return now_ns > probed_ns ? now_ns - probed_ns : 0;
-    if (skein_thread_post(background->runtime, 0, answer_probe, background) < 0)
+    if (!background_try_post(background, answer_probe, background))
         answer_probe(background);
     return 0;
 }

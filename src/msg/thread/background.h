@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/list.h"
 #include "skein/runtime.h"
 
 /* The one shard, on a thread of its own, that serves the sockets of skein/msg_thread.h. */
@@ -26,6 +27,13 @@ bool background_inherited(const struct background *background);
 
 /* background_post - run @fn on the shard, between two fibers. Posts and calls begin in order. */
 void background_post(struct background *background, void (*fn)(void *arg), void *arg);
+
+/* background_try_post - like background_post, but it never waits, so a signal handler may call it.
+ * **Returns** false if too many posts are pending. */
+bool background_try_post(struct background *background, void (*fn)(void *arg), void *arg);
+
+/* background_sockets - the list of the sockets that the shard serves. Only the shard uses it. */
+struct skein_list *background_sockets(struct background *background);
 
 /* background_note_callback - record that code of the application may run on the thread from now
  * on. */

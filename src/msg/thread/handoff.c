@@ -7,6 +7,8 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "core/sched/sanitizer.h"
+#include "core/stack/context.h"
+#include "msg/codec/frame.h"
 #include "msg/queue/buffer.h"
 #include "msg/queue/spare.h"
 #include "msg/codec/trace.h"
@@ -19,7 +21,9 @@
 
 struct handoff_chunk {
     atomic_size_t ref_count;
-    /* Keeps the consumer's field above and the producer's fields below in separate cache lines. */
+    atomic_bool is_spare_taken;
+    struct handoff_record spare; /* for handoff_take */
+    /* Keeps the consumer's fields above and the producer's fields below in separate cache lines. */
     char padding[MEM_LINE_BYTES];
     size_t record_count, used_bytes, capacity_bytes;
     /* The identity that was last copied into this chunk. Further messages from the same peer point
@@ -32,16 +36,49 @@ struct handoff_chunk {
     _Alignas(8) uint8_t data[];
 };
 
+/* What precedes the body and the topic of a run's further message. */
+struct follower {
+    uint32_t body_bytes, topic_bytes;
+};
+
+/* The application's loans in all sockets of the process. */
+static atomic_size_t loan_count;
+static atomic_bool are_loans_abandoned;
+
+bool
+handoff_abandon_loans(void)
+{
+    atomic_store(&are_loans_abandoned, true);
+    return atomic_load(&loan_count) > 0;
+}
+
 static void
+end_loan(const struct handoff_lender *lender)
+{
+    if (lender->is_application) {
+        atomic_fetch_sub(&loan_count, 1);
+        if (atomic_load(&are_loans_abandoned))
+            return;
+    }
+    if (lender->release)
+        lender->release(lender->arg);
+}
+
+static __attribute__((noinline)) void
+chunk_close(struct handoff_chunk *chunk)
+{
+    sanitizer_acquire(&chunk->ref_count);
+    end_loan(&chunk->lender);
+    msg_spare_free(chunk, sizeof(*chunk) + chunk->capacity_bytes);
+}
+
+static inline void
 chunk_unref(struct handoff_chunk *chunk, size_t count)
 {
-    sanitizer_release(&chunk->ref_count);
-    if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) != count)
-        return;
-    sanitizer_acquire(&chunk->ref_count);
-    if (chunk->lender.release)
-        chunk->lender.release(chunk->lender.arg);
-    msg_spare_free(chunk, sizeof(*chunk) + chunk->capacity_bytes);
+    if (sanitizer_present)
+        sanitizer_release(&chunk->ref_count);
+    if (atomic_fetch_sub_explicit(&chunk->ref_count, count, memory_order_acq_rel) == count)
+        chunk_close(chunk);
 }
 
 static void
@@ -56,21 +93,49 @@ static struct handoff_chunk *
 chunk_open(size_t capacity, size_t ref_count)
 {
     struct handoff_chunk *chunk = msg_spare_alloc(sizeof(*chunk) + capacity);
-    if (chunk)
-        *chunk = (struct handoff_chunk){.ref_count = ref_count, .capacity_bytes = capacity};
+    if (!chunk)
+        return NULL;
+    /* Field by field, to leave out the spare record. */
+    atomic_init(&chunk->ref_count, ref_count);
+    atomic_init(&chunk->is_spare_taken, false);
+    chunk->record_count = chunk->used_bytes = 0;
+    chunk->capacity_bytes = capacity;
+    chunk->identity = NULL;
+    chunk->lender = (struct handoff_lender){0};
+    chunk->has_lent_bytes = false;
     return chunk;
 }
 
-/* Chunks grow with the traffic, so that a quiet socket stays small. */
+/* Starts over in an open chunk whose messages have all been released, so that each burst uses the
+ * memory of the previous one. */
+static void
+rewind_if_unused(struct handoff_chunk *chunk)
+{
+#ifndef CONTEXT_ASAN /* reuse would hide a use after release */
+    if (atomic_load_explicit(&chunk->ref_count, memory_order_acquire) !=
+        OPEN_REF_COUNT - chunk->record_count)
+        return;
+    sanitizer_acquire(&chunk->ref_count);
+    atomic_store_explicit(&chunk->ref_count, OPEN_REF_COUNT, memory_order_relaxed);
+    chunk->record_count = chunk->used_bytes = 0;
+    chunk->identity = NULL;
+#endif
+}
+
+/* The size of a new chunk follows the current burst and not the traffic so far, so that a socket
+ * with small bursts stays small. It shrinks gradually, because the bursts of a busy socket vary. */
 static struct handoff_chunk *
 chunk_with_room(struct handoff *queue, size_t bytes)
 {
     struct handoff_chunk *chunk = queue->open;
+    if (chunk && !queue->first)
+        rewind_if_unused(chunk);
     if (chunk && chunk->capacity_bytes - chunk->used_bytes >= bytes)
         return chunk;
-    size_t capacity = chunk ? chunk->capacity_bytes * 2 : CHUNK_BYTES_MIN;
-    if (capacity > CHUNK_BYTES_MAX)
-        capacity = CHUNK_BYTES_MAX;
+    size_t capacity = CHUNK_BYTES_MIN;
+    while (capacity < CHUNK_BYTES_MAX &&
+           (capacity < 2 * queue->bytes || (chunk && capacity < chunk->capacity_bytes / 2)))
+        capacity *= 2;
     if (capacity < bytes)
         capacity = bytes;
     if (!(chunk = chunk_open(capacity, OPEN_REF_COUNT)))
@@ -153,7 +218,9 @@ push_into(struct handoff *queue, struct handoff_chunk *chunk, const struct skein
     record->message.flags = message->flags & ~MSG_TRACE_RECEIVED; /* a plain thread has no spans */
     record->chunk = chunk;
     record->next = NULL;
-    record->is_reply = record->is_cancelled = record->has_foreign_body = false;
+    record->follower_count = record->follower_at = 0;
+    record->is_reply = record->is_cancelled = record->is_detached = false;
+    record->has_foreign_body = false;
     record->receiver = NULL;
     record->held = NULL;
     copy_contents(chunk, &record->message, lent);
@@ -177,6 +244,185 @@ handoff_push(struct handoff *queue, const struct skein_msg *message)
     return record;
 }
 
+/* ---- runs ---- */
+
+/* A larger body is shared with the socket instead of copied, which needs a record. */
+static inline bool
+fits_run(const struct skein_msg *message)
+{
+    return message->body.count + message->topic.count < SKEIN_MSG_NO_COPY_BYTES &&
+           message->part_count == 0 && !message->internal.route;
+}
+
+/* Whether a run's record can also describe @b. A peer's id implies its identity. The field
+ * `queued_bytes` may differ, because a copy's value only shows that it was received. */
+static inline bool
+is_alike(const struct skein_msg *a, const struct skein_msg *b)
+{
+    return a->peer == b->peer && a->tag == b->tag && a->deadline_ns == b->deadline_ns &&
+           a->status == b->status && a->gap_count == b->gap_count && a->flags == b->flags &&
+           a->internal.route_bytes_or_id == b->internal.route_bytes_or_id &&
+           !a->identity == !b->identity;
+}
+
+static inline size_t
+follower_bytes(size_t body_bytes, size_t topic_bytes)
+{
+    return sizeof(struct follower) + padded(body_bytes + topic_bytes);
+}
+
+static __attribute__((noinline)) struct handoff_record *
+begin_run(struct handoff *queue, const struct skein_msg *message)
+{
+    struct handoff_record *record = handoff_push(queue, message);
+    if (record && fits_run(message))
+        record->follower_at = (uint32_t)record->chunk->used_bytes;
+    return record;
+}
+
+/* Appends the first of @messages to the queue's last run, for as long as they fit. **Returns** how
+ * many have joined it. */
+static inline __attribute__((always_inline)) size_t
+extend_run(struct handoff *queue, const struct skein_msg *messages, size_t count)
+{
+    struct handoff_record *run = queue->last;
+    struct handoff_chunk *chunk = queue->open;
+    /* The last record of a queue is also the last one in the open chunk, if it lies there. */
+    if (!queue->first || run->chunk != chunk || run->follower_at == 0)
+        return 0;
+    uint8_t *start = chunk->data + chunk->used_bytes, *at = start;
+    const uint8_t *end = chunk->data + chunk->capacity_bytes;
+    size_t joined_count = 0;
+    for (; joined_count < count; joined_count++) {
+        const struct skein_msg *message = &messages[joined_count];
+        size_t body_bytes = message->body.count, topic_bytes = message->topic.count;
+        size_t bytes = follower_bytes(body_bytes, topic_bytes);
+        if (!fits_run(message) || !is_alike(&run->message, message) || (size_t)(end - at) < bytes)
+            break;
+        *(struct follower *)at = (struct follower){(uint32_t)body_bytes, (uint32_t)topic_bytes};
+        uint8_t *topic = frame_copy(at + sizeof(struct follower), message->body.data, body_bytes);
+        frame_copy(topic, message->topic.data, topic_bytes);
+        at += bytes;
+    }
+    size_t added_bytes = (size_t)(at - start);
+    chunk->used_bytes += added_bytes;
+    chunk->record_count += joined_count;
+    run->follower_count += (uint32_t)joined_count;
+    run->bytes += added_bytes;
+    queue->count += joined_count;
+    queue->bytes += added_bytes;
+    return joined_count;
+}
+
+struct handoff_record *
+handoff_push_packed(struct handoff *queue, const struct skein_msg *message)
+{
+    return extend_run(queue, message, 1) ? queue->last : begin_run(queue, message);
+}
+
+size_t
+handoff_push_some(struct handoff *queue, const struct skein_msg *messages, size_t count)
+{
+    size_t joined_count = extend_run(queue, messages, count);
+    if (joined_count > 0)
+        return joined_count;
+    return (fits_run(messages) ? begin_run : handoff_push_received)(queue, messages) != NULL;
+}
+
+/* Points @message at the follower at offset @at. **Returns** that follower's size. */
+static inline size_t
+read_follower(const struct handoff_chunk *chunk, size_t at, struct skein_msg *message)
+{
+    const struct follower *follower = (const struct follower *)(chunk->data + at);
+    message->body.data = (const uint8_t *)(follower + 1);
+    message->body.count = follower->body_bytes;
+    message->topic.data = message->body.data + follower->body_bytes;
+    message->topic.count = follower->topic_bytes;
+    return follower_bytes(follower->body_bytes, follower->topic_bytes);
+}
+
+/* Lets the first record describe the next message of its run. */
+static inline void
+advance(struct handoff *queue)
+{
+    struct handoff_record *run = queue->first;
+    size_t bytes = read_follower(run->chunk, run->follower_at, &run->message);
+    run->follower_at += (uint32_t)bytes;
+    run->follower_count--;
+    run->bytes -= bytes;
+    queue->count--;
+    queue->bytes -= bytes;
+}
+
+/* A receiver usually releases each message before it takes the next, so the chunk's one spare
+ * record serves a whole run. */
+struct handoff_record *
+handoff_take(struct handoff *queue)
+{
+    struct handoff_record *run = queue->first, *copy;
+    if (run->follower_count == 0)
+        return handoff_pop(queue);
+    struct handoff_chunk *chunk = run->chunk;
+    if (atomic_load_explicit(&chunk->is_spare_taken, memory_order_acquire)) {
+        copy = mem_alloc(sizeof(*copy));
+    } else {
+        if (sanitizer_present)
+            sanitizer_acquire(&chunk->is_spare_taken);
+        atomic_store_explicit(&chunk->is_spare_taken, true, memory_order_relaxed);
+        copy = &chunk->spare;
+    }
+    *copy = *run;
+    copy->is_detached = true;
+    advance(queue);
+    return copy;
+}
+
+void
+handoff_release_taken(struct handoff_record *record)
+{
+    struct handoff_chunk *chunk = record->chunk;
+    if (record == &chunk->spare) {
+        if (sanitizer_present)
+            sanitizer_release(&chunk->is_spare_taken);
+        atomic_store_explicit(&chunk->is_spare_taken, false, memory_order_release);
+    } else if (record->is_detached) {
+        mem_free(record);
+    }
+    chunk_unref(chunk, 1);
+}
+
+void
+handoff_read(const struct handoff_record *record, size_t *at, struct skein_msg *messages,
+             size_t count)
+{
+    size_t i = 0, offset = *at;
+    if (offset == 0) {
+        messages[i++] = record->message;
+        offset = record->follower_at;
+    }
+    for (; i < count; i++)
+        offset += read_follower(record->chunk, offset, &messages[i]);
+    *at = offset;
+}
+
+void
+handoff_drop(struct handoff *queue, size_t count)
+{
+    struct handoff_record *record = queue->first;
+    skein_assert(count > 0 && count <= 1 + (size_t)record->follower_count);
+    if (count > record->follower_count) {
+        queue->count -= record->follower_count;
+        record->follower_count = 0;
+        handoff_pop(queue);
+    } else {
+        for (size_t i = 0; i < count; i++)
+            advance(queue);
+    }
+    chunk_unref(record->chunk, count);
+}
+
+/* ---- loans ---- */
+
 /* The record gets a chunk of its own, so that the loan ends when the message is freed. */
 static struct handoff_record *
 push_alone(struct handoff *queue, const struct skein_msg *message, const bool *lent,
@@ -190,6 +436,8 @@ push_alone(struct handoff *queue, const struct skein_msg *message, const bool *l
     if (!chunk)
         return NULL;
     chunk->lender = lender;
+    if (lender.is_application)
+        atomic_fetch_add(&loan_count, 1);
     chunk->has_lent_bytes = true;
     return push_into(queue, chunk, message, lent, lent_bytes / divisor);
 }
@@ -343,9 +591,9 @@ handoff_release(void *record)
 size_t
 handoff_deinit(struct handoff *queue)
 {
-    size_t count = 0;
-    for (struct handoff_record *record; (record = handoff_pop(queue)); count++)
-        handoff_release(record);
+    size_t count = queue->count;
+    while (queue->first)
+        handoff_drop(queue, 1 + (size_t)queue->first->follower_count);
     seal(queue);
     return count;
 }

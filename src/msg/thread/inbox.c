@@ -11,9 +11,12 @@
 #include "msg/thread/socket.h"
 #include "skein/unstable/msg_thread.h"
 
-#define BATCH_COUNT 128
+/* Each socket has a pump, whose stack stays resident, so its batch is small. */
+#define BATCH_COUNT 16
+/* These messages are read twice, so they must fit the first-level cache. */
+#define PEEK_COUNT 64
 #define WINDOW_COUNT_MIN 16
-#define WINDOW_COUNT_MAX 2048 /* more messages than fit in MSGT_QUEUE_BYTES */
+#define WINDOW_COUNT_MAX 2048 /* enough that a thread switch costs little for each message */
 #define WINDOW_NS (2 * MS_NS)
 
 struct skein_msg *
@@ -34,7 +37,7 @@ skein_msgt_release(struct skein_msg *message)
     struct handoff_record *record = BASE_CONTAINER_OF(message, struct handoff_record, message);
     if (record->held)
         msg_held_unref(record->held);
-    handoff_release(record);
+    handoff_release_taken(record);
 }
 
 struct review {
@@ -88,7 +91,8 @@ msgt_inbox_discard(struct skein_msgt *socket)
  * A thread that was idle or preempted only looks slow. A small window would then really slow it
  * down, because each hand-over costs two thread switches. So the window shrinks by at most half at
  * a time. It doubles if @has_starved, which means that a thread emptied a full inbox while the
- * socket had more.
+ * socket had more. The time between bursts says nothing about the threads, so the window also
+ * keeps space for what they have last taken in quick succession.
  */
 static void
 window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
@@ -105,8 +109,26 @@ window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
     } else if (window->taken_count > window->count_max) {
         window->count_max = window->taken_count;
     }
-    if (window->count_max < WINDOW_COUNT_MIN)
-        window->count_max = WINDOW_COUNT_MIN;
+    size_t count_min = msg_min(2 * window->quick_count, WINDOW_COUNT_MAX);
+    window->count_max = msg_max(window->count_max, msg_max(count_min, WINDOW_COUNT_MIN));
+}
+
+/* Counts a message that a thread has taken. The clock is read only for every WINDOW_COUNT_MIN of
+ * them, because it costs about as much as the rest of a receive. */
+static inline void
+window_count(struct msgt_window *window)
+{
+    window->taken_count++;
+    msg_neighbour_count(&window->total_count, 1);
+    if (window->total_count % WINDOW_COUNT_MIN != 0)
+        return;
+    uint64_t now_ns = condition_deadline(0);
+    if (now_ns - window->quick_since_ns < WINDOW_NS) {
+        window->quick_count += WINDOW_COUNT_MIN;
+    } else {
+        window->quick_since_ns = now_ns;
+        window->quick_count = 0;
+    }
 }
 
 /* Moves the messages that the pump has copied into the threads' inbox, and decides whether the pump
@@ -157,27 +179,54 @@ hand_over(struct skein_msgt *socket, bool has_expired, bool *out_sleep)
     return room;
 }
 
+/* Copies some of @messages to the pump's hand. **Returns** how many. */
+static size_t
+copy_some(struct skein_msgt *socket, const struct skein_msg *messages, size_t count)
+{
+    struct handoff *in_hand = &socket->in.in_hand;
+    if (!socket->core->pool.is_worker) {
+        count = handoff_push_some(in_hand, messages, count);
+    } else {
+        /* A worker's message needs a record of its own, for the request that it holds. */
+        struct handoff_record *record = handoff_push_received(in_hand, messages);
+        if (record)
+            record->held = msg_held_share(messages);
+        count = record != NULL;
+    }
+    if (count == 0)
+        mem_exhausted("a received message cannot be copied");
+    return count;
+}
+
+/* Takes up to @count messages through an array. **Returns** whether there were any. */
+static __attribute__((noinline)) bool
+take_batch(struct skein_msgt *socket, size_t count)
+{
+    struct skein_msg batch[BATCH_COUNT];
+    int n = skein_msg_recv_batch(socket->core, batch, msg_min(count, BATCH_COUNT), SKEIN_MSG_NOW);
+    if (n <= 0)
+        return false;
+    for (size_t i = 0; i < (size_t)n;)
+        i += copy_some(socket, batch + i, (size_t)n - i);
+    skein_msg_release(batch, (size_t)n);
+    return true;
+}
+
 /* Takes up to @count messages from the socket. Small messages are collected from several batches,
  * because each hand-over to the threads can cost a thread switch. */
 static void
 take(struct skein_msgt *socket, size_t count)
 {
-    struct handoff *in_hand = &socket->in.in_hand;
-    struct skein_msg batch[BATCH_COUNT];
-    int n;
+    struct skein_msg_socket *core = socket->core;
+    const struct handoff *in_hand = &socket->in.in_hand;
     do {
-        n = skein_msg_recv_batch(socket->core, batch, msg_min(count - in_hand->count, BATCH_COUNT),
-                                 SKEIN_MSG_NOW);
-        for (int i = 0; i < n; i++) {
-            struct handoff_record *record = handoff_push_received(in_hand, &batch[i]);
-            if (!record)
-                mem_exhausted("a received message cannot be copied");
-            if (socket->core->pool.is_worker)
-                record->held = msg_held_share(&batch[i]);
-            skein_msg_release(&batch[i], 1);
-        }
-    } while (n == BATCH_COUNT && in_hand->count < count && in_hand->bytes < MSGT_QUEUE_BYTES &&
-             socket->core->inbox.count > 0);
+        const struct skein_msg *messages;
+        size_t n = msg_inbox_peek(core, &messages, msg_min(count - in_hand->count, PEEK_COUNT));
+        if (n > 0)
+            msg_inbox_skip(core, copy_some(socket, messages, n));
+        else if (!take_batch(socket, count - in_hand->count))
+            return;
+    } while (in_hand->count < count && in_hand->bytes < MSGT_QUEUE_BYTES && core->inbox.count > 0);
 }
 
 /* The application's descriptor must not stay readable for messages that a receive would skip,
@@ -302,11 +351,10 @@ skein_msgt_recv(struct skein_msgt *socket, struct skein_msg **out_message, int t
     if (socket->closing)
         rc = -SKEIN_ECLOSED;
     if (rc == 0) {
-        struct handoff_record *record = handoff_pop(&pump->queue);
+        struct handoff_record *record = handoff_take(&pump->queue);
         record->receiver = socket;
         *out_message = &record->message;
-        window->taken_count++;
-        msg_neighbour_count(&window->total_count, 1);
+        window_count(window);
         msgt_lamps_update(socket);
         if (pump->asleep && window->open && pump->queue.bytes < MSGT_QUEUE_BYTES / 2 &&
             pump->queue.count <= window->count_max / 2)

@@ -11,6 +11,8 @@ finish(struct msgt_job *job, int result)
 {
     struct skein_msgt *socket = job->socket;
     job->fiber = NULL;
+    if (socket->is_exiting) /* the job's thread waits until the process has ended (exit.c) */
+        return;
     pthread_mutex_lock(&socket->lock);
     job->result = result;
     job->done = true;
@@ -22,6 +24,8 @@ static void
 job_main(void *arg)
 {
     struct msgt_job *job = arg;
+    if (job->socket->is_exiting)
+        return;
     job->fiber = skein_fiber_self();
     if (job->cancelled)
         fiber_cancel(job->fiber);

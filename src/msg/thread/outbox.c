@@ -23,6 +23,9 @@
  * before a sender has to wait. */
 #define GATHER_BYTES_MAX (MSGT_QUEUE_BYTES / 4)
 
+/* How many messages of a run the send pump gives the socket in one call. */
+#define BATCH_COUNT 32
+
 /* await_room explains these limits. */
 #define STALL_CHECK_NS_MIN (2 * MS_NS)
 #define STALL_CHECK_NS_MAX (100 * MS_NS)
@@ -32,6 +35,9 @@
 
 #define ANSWERING (MSGT_PATTERN(REP) | MSGT_PATTERN(RESPONDENT))
 #define ADDRESSING (ANSWERING | MSGT_PATTERN(ROUTER))
+/* The patterns whose messages may form runs in the outbox. The others need a record for each, to
+ * cancel it or to set it aside. */
+#define PACKING (~(ADDRESSING | MSGT_PATTERN(REQ)))
 
 /* A spill holds the outbox's messages for one addressee whose send queue is full. A separate fiber
  * sends them. Threads that send to the same addressee wait until the spill is empty. */
@@ -230,8 +236,9 @@ forward_request(struct skein_msgt *socket, struct handoff_record *record)
     if (record->is_cancelled)
         return 0;
     /* A send with SKEIN_MSG_NOW never yields, so yield here after each batch to let the writers
-     * run. */
-    socket->unwritten_bytes += msg_payload_bytes(&record->message) + FRAME_DATA_HEADER_BYTES;
+     * run. Large requests are not copied, so the outbox's limit is batch enough for them. */
+    size_t bytes = msg_payload_bytes(&record->message) + FRAME_DATA_HEADER_BYTES;
+    socket->unwritten_bytes += bytes < MSG_LARGE_BYTES ? bytes : 0;
     if (rc == 0 && socket->unwritten_bytes >= core->batch_bytes) {
         socket->unwritten_bytes = 0;
         msg_socket_yield(core, SKEIN_NEVER);
@@ -239,14 +246,62 @@ forward_request(struct skein_msgt *socket, struct handoff_record *record)
     return rc;
 }
 
+/* Sends the messages of a run, up to the first one that fails. **Returns** how many have left. If
+ * that is 0, `forward` tries the first message again and deals with the error. */
+static __attribute__((noinline)) size_t
+forward_run(struct skein_msgt *socket, const struct handoff_record *record,
+            struct msg_gather *gather)
+{
+    struct skein_msg batch[BATCH_COUNT];
+    size_t total_count = 1 + (size_t)record->follower_count, sent_count = 0, at = 0;
+    for (size_t i = 0; i < msg_min(total_count, BATCH_COUNT); i++)
+        batch[i] = record->message;
+    while (sent_count < total_count) {
+        size_t count = msg_min(total_count - sent_count, BATCH_COUNT);
+        handoff_read(record, &at, batch, count);
+        int n = skein_msg_send_batch(socket->core, batch, count, SKEIN_NEVER);
+        for (int i = 0; gather && i < n; i++) {
+            gather->count++;
+            gather->bytes += batch[i].body.count;
+        }
+        sent_count += n > 0 ? (size_t)n : 0;
+        if (n != (int)count || skein_cancelled())
+            break;
+    }
+    return sent_count;
+}
+
 static int
-forward_next(struct skein_msgt *socket, struct handoff_record *record)
+forward_one(struct skein_msgt *socket, struct handoff_record *record)
 {
     if (msgt_is_one_of(socket, ADDRESSING))
         return forward_addressed(socket, record);
     if (socket->pattern == SKEIN_MSG_REQ)
         return forward_request(socket, record);
     return forward(socket, record, SKEIN_NEVER);
+}
+
+/* Sends all that the pump has in hand, and counts it in @gather unless that is NULL. **Returns** 0;
+ * an error if the pump has to end. */
+static int
+forward_all(struct skein_msgt *socket, struct msg_gather *gather)
+{
+    struct handoff *in_hand = &socket->out.in_hand;
+    for (struct handoff_record *record; (record = in_hand->first);) {
+        size_t count = record->follower_count > 0 ? forward_run(socket, record, gather) : 0;
+        if (count == 0) {
+            int rc = forward_one(socket, record);
+            if (rc < 0)
+                return rc;
+            count = 1;
+            if (gather) {
+                gather->count++;
+                gather->bytes += msg_payload_bytes(&record->message);
+            }
+        }
+        handoff_drop(in_hand, count);
+    }
+    return 0;
 }
 
 /* Lets the socket write, while the threads queue more messages. If the pump pauses to collect
@@ -290,17 +345,17 @@ msgt_send_pump(void *arg)
             continue;
         }
         condition_broadcast(&pump->changed);
-        for (struct handoff_record *record; (record = pump->in_hand.first);) {
-            if (forward_next(socket, record) < 0)
-                return;
-            if (publishes) {
-                gather.count++;
-                gather.bytes += msg_payload_bytes(&record->message);
-            }
-            handoff_release(handoff_pop(&pump->in_hand));
-        }
+        if (forward_all(socket, publishes ? &gather : NULL) < 0)
+            return;
         end_turn(socket, &gather);
     }
+}
+
+bool
+msgt_outbox_is_empty(const struct skein_msgt *socket)
+{
+    return !socket->out.queue.first && !socket->out.in_hand.first &&
+           list_is_empty(&socket->spills.list);
 }
 
 int
@@ -308,8 +363,7 @@ msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns)
 {
     for (;;) {
         pthread_mutex_lock(&socket->lock);
-        bool empty = !socket->out.queue.first && !socket->out.in_hand.first &&
-                     list_is_empty(&socket->spills.list);
+        bool empty = msgt_outbox_is_empty(socket);
         if (socket->out.gathers && !empty)
             skein_wake_all(&socket->out.wake);
         pthread_mutex_unlock(&socket->lock);
@@ -365,7 +419,8 @@ too_big(const struct skein_msgt *socket, const struct skein_msg *message)
 static inline bool
 has_room(struct skein_msgt *socket, const struct skein_msg *message)
 {
-    return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !spill_find(socket, message);
+    return socket->out.queue.bytes < MSGT_QUEUE_BYTES && !socket->is_exiting &&
+           !spill_find(socket, message);
 }
 
 /*
@@ -411,9 +466,14 @@ enqueue(struct skein_msgt *socket, const struct skein_msg *message, bool is_repl
     if (socket->closing)
         rc = -SKEIN_ECLOSED;
     struct handoff_record *record = NULL;
-    if (rc == 0)
-        record = lender ? handoff_push_lent(&pump->queue, message, *lender, LENT_BYTES_DIVISOR)
-                        : handoff_push(&pump->queue, message);
+    if (rc == 0 && lender) {
+        socket->has_lent |= lender->is_application;
+        record = handoff_push_lent(&pump->queue, message, *lender, LENT_BYTES_DIVISOR);
+    } else if (rc == 0 && msgt_is_one_of(socket, PACKING)) {
+        record = handoff_push_packed(&pump->queue, message);
+    } else if (rc == 0) {
+        record = handoff_push(&pump->queue, message);
+    }
     if (record) {
         record->is_reply = is_reply;
         msgt_lamps_update(socket);
@@ -451,7 +511,7 @@ skein_msgt_send_lent(struct skein_msgt *socket, const struct skein_msg *message,
                      void (*release)(void *arg), void *arg, int timeout_ms)
 {
     OBJECT_CHECK(socket);
-    struct handoff_lender lender = {release, arg};
+    struct handoff_lender lender = {release, arg, .is_application = true};
     return send_own(socket, message, &lender, timeout_ms);
 }
 
@@ -489,7 +549,8 @@ reply_to(struct skein_msgt *socket, const struct skein_msg *request, const struc
         both.flags |= SKEIN_MSG_SHARE_PARTS;
     if (lender || reply->body.data != request->body.data ||
         reply->body.count != request->body.count ||
-        msg_payload_bytes(reply) < HANDOFF_LEND_BYTES_MIN || record->has_foreign_body)
+        msg_payload_bytes(reply) < HANDOFF_LEND_BYTES_MIN || record->has_foreign_body ||
+        record->is_detached)
         return enqueue(socket, &both, true, lender, timeout_ms);
     /* The reply echoes the request's body, so it refers to the request's record instead of copying
      * it. */
@@ -515,5 +576,6 @@ skein_msgt_reply_lent(struct skein_msgt *socket, const struct skein_msg *request
                       int timeout_ms)
 {
     OBJECT_CHECK(socket);
-    return reply_to(socket, request, reply, &(struct handoff_lender){release, arg}, timeout_ms);
+    struct handoff_lender lender = {release, arg, .is_application = true};
+    return reply_to(socket, request, reply, &lender, timeout_ms);
 }

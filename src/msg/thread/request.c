@@ -60,6 +60,7 @@ start(struct skein_msgt *socket, const struct skein_msg *request,
     if (!msgt_enter(socket))
         return -SKEIN_ECLOSED;
     struct handoff queue = {0};
+    socket->has_lent |= lender != NULL;
     if (lender)
         handoff_push_lent(&queue, request, *lender, 1);
     else
@@ -96,7 +97,8 @@ skein_msgt_request_start_lent(struct skein_msgt *socket, const struct skein_msg 
         return -SKEIN_ETOOBIG;
     struct skein_msg lent = *request;
     lent.flags |= SKEIN_MSG_SHARE_PARTS;
-    return start(socket, &lent, &(struct handoff_lender){release, arg}, out_pending, timeout_ms);
+    struct handoff_lender lender = {release, arg, .is_application = true};
+    return start(socket, &lent, &lender, out_pending, timeout_ms);
 }
 
 int

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/mem.h"
 #include "base/options.h"
@@ -21,37 +22,13 @@ is_simulated(void)
 }
 
 bool
-msgt_enter_anyway(struct skein_msgt *socket)
+msgt_refuses_shard(void)
 {
-    if (is_simulated()) {
-        obs_log(OBS_ERROR, "sim", "a socket for threads cannot be simulated",
-                "fix=\"use skein_msg_open\"");
+    if (!is_simulated())
         return false;
-    }
-    if (background_inherited(socket->background))
-        return false;
-    pthread_mutex_lock(&socket->lock);
-    socket->call_count++;
+    obs_log(OBS_ERROR, "sim", "a socket for threads cannot be simulated",
+            "fix=\"use skein_msg_open\"");
     return true;
-}
-
-__attribute__((flatten)) bool
-msgt_enter(struct skein_msgt *socket)
-{
-    if (!msgt_enter_anyway(socket))
-        return false;
-    if (!socket->closing)
-        return true;
-    msgt_leave(socket);
-    return false;
-}
-
-void
-msgt_leave(struct skein_msgt *socket)
-{
-    if (--socket->call_count == 0 && socket->closing)
-        condition_broadcast(&socket->calls_ended);
-    pthread_mutex_unlock(&socket->lock);
 }
 
 /* Releases the lock while posting, because posting can wait for the shard, which may need the
@@ -87,7 +64,9 @@ pumps_start(struct skein_msgt *socket)
     skein_waitq_init(&socket->out.wake);
     skein_waitq_init(&socket->in.wake);
     skein_waitq_init(&socket->drained);
-    int rc = skein_spawn(pumps, "msg send pump", msgt_send_pump, socket, SKEIN_STACK_LARGE);
+    int rc = 0;
+    if (!msgt_is_one_of(socket, MSGT_SILENT))
+        rc = skein_spawn(pumps, "msg send pump", msgt_send_pump, socket, SKEIN_STACK_LARGE);
     if (rc == 0 && !msgt_is_one_of(socket, MSGT_DEAF))
         rc = skein_spawn(pumps, "msg recv pump", msgt_receive_pump, socket, SKEIN_STACK_LARGE);
     return rc;
@@ -138,8 +117,10 @@ open_on_shard(void *arg)
     if ((rc = pumps_start(socket)) < 0) {
         pumps_stop(socket);
         skein_msg_close(socket->core, SKEIN_MSG_NOW, NULL);
+        return rc;
     }
-    return rc;
+    list_push_back(background_sockets(socket->background), &socket->link);
+    return 0;
 }
 
 static struct skein_msgt *
@@ -232,14 +213,17 @@ skein_msgt_open(struct skein_msgt **out_socket, enum skein_msg_pattern pattern,
 
 /* ---- closing ---- */
 
-/* If its fiber is cancelled, this stops waiting for the peers but still closes the socket. */
-static int
-close_on_shard(struct skein_msgt *socket, void *arg)
+int
+msgt_close_on_shard(struct skein_msgt *socket, uint64_t deadline_ns)
 {
     struct skein_msg_close_report *report = &socket->close.report;
     struct skein_msg_socket *core = socket->core;
+    char name[sizeof(core->name)];
+    memcpy(name, core->name, sizeof(name));
+    socket->close.core = core;
+    socket->close.fiber = skein_fiber_self();
     uint64_t until_ns;
-    while ((until_ns = msg_linger_next(core, &core->linger, socket->close.deadline_ns)) &&
+    while ((until_ns = msg_linger_next(core, &core->linger, deadline_ns)) &&
            msgt_drain(socket, until_ns) == -SKEIN_ETIMEDOUT)
         continue;
     pumps_stop(socket);
@@ -251,12 +235,24 @@ close_on_shard(struct skein_msgt *socket, void *arg)
 
     socket->core = NULL;
     skein_wake_all(&socket->drained);
-    int rc = skein_msg_close(core, socket->close.deadline_ns, report);
+    int rc = skein_msg_close(core, deadline_ns, report);
+    socket->close.core = NULL;
+    socket->close.fiber = NULL;
     report->stats.traffic.sent_count += unsent;
     report->stats.traffic.drop_counts[SKEIN_MSG_DROP_CLOSED] += unsent;
     report->unsent_count += unsent;
     report->unread_count += unread;
+    if (socket->is_exiting)
+        msgt_exit_on_closed(socket, name);
+    else
+        list_remove(&socket->link);
     return unsent > 0 ? -SKEIN_ETIMEDOUT : rc;
+}
+
+static int
+close_on_shard(struct skein_msgt *socket, void *arg)
+{
+    return msgt_close_on_shard(socket, socket->close.deadline_ns);
 }
 
 static void

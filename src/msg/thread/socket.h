@@ -7,6 +7,7 @@
 
 #include "base/wire.h"
 #include "core/backend/descriptor.h"
+#include "core/sched/internal.h"
 #include "msg/thread/background.h"
 #include "msg/thread/handoff.h"
 #include "msg/thread/job.h"
@@ -55,6 +56,9 @@ struct msgt_window {
     size_t count_max;
     size_t taken_count; /* the messages that the threads have taken since period_ns */
     uint64_t period_ns;
+    /* About how many they have taken since quick_since_ns, without a pause or slowing down. */
+    size_t quick_count;
+    uint64_t quick_since_ns;
     uint64_t total_count; /* all that they have ever taken (peer/neighbour.h) */
     /* Whether the pump reads ahead. If not, it takes a message only for a waiting thread. This is
      * false before the first skein_msgt_recv, while a proxy runs, and for a socket that conflates
@@ -88,6 +92,11 @@ struct msgt_closing {
     uint64_t deadline_ns;
     struct skein_msg_close_report report;
     bool unattended; /* a signal has interrupted the thread that waited for the job */
+    /* Only the shard uses the remaining fields. The first two are set while it closes the socket.
+     */
+    struct skein_msg_socket *core;
+    struct skein_fiber *fiber;
+    uint64_t denied_count; /* the socket's denied messages when the process began to exit */
 };
 
 struct skein_msgt {
@@ -105,6 +114,8 @@ struct skein_msgt {
     unsigned call_count; /* jobs, and threads that are inside a function */
     struct condition calls_ended;
     bool closing;
+    bool is_exiting; /* see exit.c; the shard sets it, and so may read it without the lock */
+    bool has_lent;   /* the application has lent it a body at some time */
     /* The socket has closed its poll descriptors, and may have outlived the background thread. */
     bool retired;
     char last_error[256]; /* a copy, which can be read while a callback runs */
@@ -112,29 +123,60 @@ struct skein_msgt {
 
     /* Only the shard uses the remaining fields. */
     struct skein_msg_socket *core; /* NULL once the socket is being closed */
+    struct skein_list link;        /* in background_sockets */
     struct skein_scope pumps;
     struct skein_waitq drained; /* woken when the outbox or a spill queue has shrunk */
-    /* The size of the requests that were sent since the send pump last yielded. */
+    /* The size of the small requests that were sent since the send pump last yielded. */
     size_t unwritten_bytes;
 };
 
 /* ---- socket.c ---- */
 
-/* msgt_enter - count the caller and take the lock. **Returns** false if the socket is closing. */
-bool msgt_enter(struct skein_msgt *socket);
+/* msgt_refuses_shard - whether the calling shard is simulated, which this reports. */
+bool msgt_refuses_shard(void) __attribute__((cold));
 
-/* msgt_enter_anyway - like msgt_enter, for a socket that may be closing. **Returns** false in a
- * forked child. */
-bool msgt_enter_anyway(struct skein_msgt *socket);
+/* msgt_enter_anyway - count the caller and take the lock. **Returns** false in a forked child. */
+static inline bool
+msgt_enter_anyway(struct skein_msgt *socket)
+{
+    if ((shard_current && msgt_refuses_shard()) || background_inherited(socket->background))
+        return false;
+    pthread_mutex_lock(&socket->lock);
+    socket->call_count++;
+    return true;
+}
 
 /* msgt_leave - undo msgt_enter. */
-void msgt_leave(struct skein_msgt *socket);
+static inline void
+msgt_leave(struct skein_msgt *socket)
+{
+    if (--socket->call_count == 0 && socket->closing)
+        condition_broadcast(&socket->calls_ended);
+    pthread_mutex_unlock(&socket->lock);
+}
+
+/* msgt_enter - like msgt_enter_anyway, but it also **returns** false if the socket is closing. */
+static inline bool
+msgt_enter(struct skein_msgt *socket)
+{
+    if (!msgt_enter_anyway(socket))
+        return false;
+    if (!socket->closing)
+        return true;
+    msgt_leave(socket);
+    return false;
+}
 
 /* msgt_post - call background_post. The caller holds the lock, which is released meanwhile. */
 void msgt_post(struct skein_msgt *socket, void (*fn)(void *arg), void *arg);
 
 /* msgt_pump_wake - wake a pump that is asleep, as msgt_post does. */
 void msgt_pump_wake(struct skein_msgt *socket, struct msgt_pump *pump);
+
+/* msgt_close_on_shard - send what is queued and close the core, with the outcome in `close.report`.
+ * If its fiber is cancelled, this stops waiting for the peers but still closes the socket.
+ * **Returns** as skein_msgt_shutdown. */
+int msgt_close_on_shard(struct skein_msgt *socket, uint64_t deadline_ns);
 
 /* msgt_may_wait - **Returns** 0; -EDEADLK in a callback, which would wait for its own thread. */
 static inline int
@@ -157,6 +199,9 @@ void msgt_receive_pump(void *socket);
 /* msgt_drain - wait until the socket has taken the whole outbox.
  * **Returns** 0; -SKEIN_ECLOSED; an error of skein_wait. */
 int msgt_drain(struct skein_msgt *socket, uint64_t deadline_ns);
+
+/* msgt_outbox_is_empty - whether the socket has taken everything. Call it with the lock. */
+bool msgt_outbox_is_empty(const struct skein_msgt *socket);
 
 /* msgt_outbox_cancel - drop the oldest message with @tag. **Returns** whether there was one. */
 bool msgt_outbox_cancel(struct skein_msgt *socket, uint64_t tag);
@@ -186,6 +231,15 @@ struct skein_msg *msgt_copy_out(const struct skein_msg *message);
 
 /* msgt_subscriptions_apply - apply the queued subscriptions, on the shard and without the lock. */
 void msgt_subscriptions_apply(void *socket);
+
+/* ---- exit.c ---- */
+
+/* msgt_exit - deliver or report what the open sockets have queued, because the calling thread ends
+ * the process. @is_on_shard says that this is the background thread, which can only report. */
+void msgt_exit(struct background *background, bool is_on_shard);
+
+/* msgt_exit_on_closed - report what an exiting socket with this @name has dropped. */
+void msgt_exit_on_closed(struct skein_msgt *socket, const char *name);
 
 /* ---- poll.c ---- */
 

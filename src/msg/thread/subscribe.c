@@ -45,7 +45,7 @@ enqueue(struct skein_msgt *socket, struct skein_bytes filter)
         !msg_filter_is_valid(socket->has_prefix_topics, filter.data, filter.count) ||
         !msgt_enter(socket))
         return false;
-    bool fits = subscriptions->series_count++ >= AWAITED_COUNT &&
+    bool fits = subscriptions->series_count++ >= AWAITED_COUNT && !socket->is_exiting &&
                 subscriptions->queue.count < QUEUE_BYTES_MAX;
     if (fits) {
         wire_put_u32(&subscriptions->queue, (uint32_t)filter.count);

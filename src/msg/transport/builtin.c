@@ -49,6 +49,18 @@ find_builtin(const char *scheme)
     return NULL;
 }
 
+static const struct skein_msg_transport *
+find_own(const char *scheme)
+{
+    return is_websocket(scheme) ? find_websocket(strcmp(scheme, "wss") == 0) : find_builtin(scheme);
+}
+
+bool
+msg_transport_is_builtin(const struct skein_msg_transport *transport)
+{
+    return transport == find_own(transport->scheme);
+}
+
 const struct skein_msg_transport *
 skein_msg_transport_find(const char *scheme)
 {
@@ -57,7 +69,7 @@ skein_msg_transport_find(const char *scheme)
         if (transport && strcmp(transport->scheme, scheme) == 0)
             return transport;
     }
-    return is_websocket(scheme) ? find_websocket(strcmp(scheme, "wss") == 0) : find_builtin(scheme);
+    return find_own(scheme);
 }
 
 /* RFC 3986 section 3.1, in lower case. */

@@ -14,6 +14,9 @@ extern const struct skein_msg_transport msg_transport_quic;
 extern const struct skein_msg_transport msg_transport_tcp, msg_transport_tcp4, msg_transport_tcp6;
 extern const struct skein_msg_transport msg_transport_tls, msg_transport_tls_tcp;
 
+/* msg_transport_is_builtin - whether @transport is Skein's, and not the application's. */
+bool msg_transport_is_builtin(const struct skein_msg_transport *transport);
+
 /* msg_address_is_literal - whether @host is an IP address, "localhost" or "*", and which one. The
  * zone of an IPv6 address is the name or the number of an interface. */
 bool msg_address_is_literal(const char *host, uint16_t port, struct skein_addr *out_addr);
