@@ -91,6 +91,10 @@ req(const struct peer *peer)
         peer_requests(peer, send_one, receive_one, &fd);
         return;
     }
+    for (size_t i = 0; i < PEER_WARMUP_COUNT; i++) { /* the process's CPU time includes these */
+        send_one(peer, &fd);
+        receive_one(peer, &fd);
+    }
     size_t total = peer->count * peer->size, window = peer->outstanding * peer->size;
     peer_start();
     for (size_t sent = 0, received = 0, n; received < total; received += n) {
