@@ -14,6 +14,9 @@
  *
  *     units     0 ........ 2^sub_bits ........ 2 * 2^sub_bits .................. 4 * 2^sub_bits
  *     steps     | 2^sub_bits of 1  | 2^(sub_bits-1) of 2 | 2^(sub_bits-1) of 4 |
+ *
+ * Values usually fall into a few buckets. So only the slots from `first` to `end` are initialized,
+ * and the pages of the others need no memory. That range includes the slots of `min` and `max`.
  */
 
 #define HISTOGRAM_MAGIC OBJECT_MAGIC(OBJECT_histogram)
@@ -25,6 +28,7 @@ struct skein_histogram {
     uint32_t unit_bits;
     uint32_t sub_bits;
     uint32_t slot_count;
+    uint32_t first, end;
     uint64_t slots[];
 };
 
@@ -120,7 +124,33 @@ skein_histogram_reset(struct skein_histogram *h)
     OBJECT_CHECK(h);
     h->count = h->sum = h->max = h->saturated = 0;
     h->min = UINT64_MAX;
-    memset(h->slots, 0, h->slot_count * sizeof(uint64_t));
+    h->first = h->end = 0;
+}
+
+/* Extends the initialized slots to that of @value. */
+static __attribute__((noinline)) void
+cover(struct skein_histogram *h, uint64_t value)
+{
+    uint32_t slot = value <= h->options.highest ? slot_of(h, value) : h->slot_count - 1;
+    if (h->first == h->end)
+        h->first = h->end = slot;
+    if (slot < h->first) {
+        memset(&h->slots[slot], 0, (h->first - slot) * sizeof(uint64_t));
+        h->first = slot;
+    } else if (slot >= h->end) {
+        memset(&h->slots[h->end], 0, (slot + 1 - h->end) * sizeof(uint64_t));
+        h->end = slot + 1;
+    }
+}
+
+static inline void
+note_extreme(struct skein_histogram *h, uint64_t value)
+{
+    if (value >= h->min && value <= h->max)
+        return;
+    h->min = value < h->min ? value : h->min;
+    h->max = value > h->max ? value : h->max;
+    cover(h, value);
 }
 
 static uint64_t
@@ -145,7 +175,7 @@ count_value(struct skein_histogram *h, uint64_t value, uint64_t count)
         slot = slot_of(h, value);
     else
         h->saturated = add_saturating(h->saturated, count);
-    skein_assert_slow(slot < h->slot_count);
+    skein_assert_slow(slot >= h->first && slot < h->end);
     h->slots[slot] = add_saturating(h->slots[slot], count);
     h->count = add_saturating(h->count, count);
 }
@@ -157,12 +187,9 @@ skein_histogram_record_n(struct skein_histogram *h, uint64_t value, uint64_t cou
     skein_assert_slow(h->magic == HISTOGRAM_MAGIC);
     if (count == 0)
         return;
+    note_extreme(h, value);
     count_value(h, value, count);
     h->sum = add_saturating(h->sum, multiply_saturating(value, count));
-    if (value < h->min)
-        h->min = value;
-    if (value > h->max)
-        h->max = value;
 }
 
 void
@@ -186,21 +213,21 @@ skein_histogram_merge(struct skein_histogram *to, const struct skein_histogram *
     OBJECT_CHECK(from);
     if (from->count == 0)
         return;
+    note_extreme(to, from->min);
+    note_extreme(to, from->max);
+    /* A merged value counts as the start of its slot, which may lie below the minimum. */
+    cover(to, slot_low(from, from->first));
     if (same_shape(to, from)) {
-        for (uint32_t i = 0; i < from->slot_count; i++)
+        for (uint32_t i = from->first; i < from->end; i++)
             to->slots[i] = add_saturating(to->slots[i], from->slots[i]);
         to->count = add_saturating(to->count, from->count);
         to->saturated = add_saturating(to->saturated, from->saturated);
     } else {
-        for (uint32_t i = 0; i < from->slot_count; i++)
+        for (uint32_t i = from->first; i < from->end; i++)
             if (from->slots[i])
                 count_value(to, slot_low(from, i), from->slots[i]);
     }
     to->sum = add_saturating(to->sum, from->sum);
-    if (from->min < to->min)
-        to->min = from->min;
-    if (from->max > to->max)
-        to->max = from->max;
 }
 
 uint64_t
@@ -216,7 +243,7 @@ skein_histogram_quantile(const struct skein_histogram *h, double quantile)
     if ((double)wanted < exact || wanted == 0)
         wanted++;
     uint64_t seen = 0;
-    for (uint32_t i = 0; i < h->slot_count; i++) {
+    for (uint32_t i = h->first; i < h->end; i++) {
         seen = add_saturating(seen, h->slots[i]);
         if (seen >= wanted) {
             uint64_t high = slot_high(h, i);
@@ -231,13 +258,13 @@ histogram_add_below(const struct skein_histogram *h, const uint64_t *limits, siz
                     uint64_t *sums)
 {
     uint64_t seen = 0;
-    uint32_t slot = 0;
+    uint32_t slot = h->first;
     for (size_t i = 0; i < count; i++) {
         if (limits[i] > h->options.highest) {
             sums[i] += h->count - h->saturated;
             continue;
         }
-        for (; slot < h->slot_count && slot_high(h, slot) < limits[i]; slot++)
+        for (; slot < h->end && slot_high(h, slot) < limits[i]; slot++)
             seen = add_saturating(seen, h->slots[slot]);
         sums[i] += seen;
     }

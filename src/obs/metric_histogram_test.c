@@ -220,6 +220,29 @@ a_summary_forgets_after_two_windows(void **state)
     skein_summary_close(NULL);
 }
 
+/* A reset leaves the old counts in memory, and a merge adds values from coarser slots. */
+static void
+old_counts_never_return(void **state)
+{
+    struct skein_histogram *fine = histogram_of(1, 100000, 2), *coarse = histogram_of(1, 100000, 1);
+    for (uint64_t value = 0; value < 110000; value += 7)
+        skein_histogram_record(fine, value);
+    skein_histogram_reset(fine);
+    skein_histogram_record(coarse, 5100);
+    skein_histogram_merge(fine, coarse);
+    assert_int_equal(skein_histogram_below(fine, 4000), 0);
+    assert_int_equal(skein_histogram_below(fine, 6000), 1);
+    static const uint64_t values[] = {5100, 5000, 90000, 3, 200000, 700};
+    for (size_t i = 0; i < sizeof(values) / sizeof(values[0]); i++)
+        skein_histogram_record(fine, values[i]);
+    assert_int_equal(skein_histogram_below(fine, 3), 0);
+    assert_int_equal(skein_histogram_below(fine, 4000), 2);
+    assert_int_equal(skein_histogram_below(fine, 99000), 6);
+    assert_int_equal(skein_histogram_quantile(fine, 1), 200000);
+    skein_histogram_close(fine);
+    skein_histogram_close(coarse);
+}
+
 int
 main(void)
 {
@@ -231,6 +254,7 @@ main(void)
         cmocka_unit_test(what_is_above_the_range_is_counted_and_told),
         cmocka_unit_test(memory_is_what_the_header_says),
         cmocka_unit_test(merging_is_recording_in_one),
+        cmocka_unit_test(old_counts_never_return),
         cmocka_unit_test(a_summary_forgets_after_two_windows),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
