@@ -588,8 +588,7 @@ sim_link_open(struct sim_links *links, struct sim_host *host, uint32_t peer_coun
     link->strangers = ~0u << (peer_count + 1);
     list_init(&link->inbox);
     skein_waitq_init(&link->waiting);
-    peer_node_open(&link->base, host->number);
-    link->base.node->table = peer_table_open(host->number, "", 0, NULL, false);
+    peer_node_open(&link->base, peer_table_open(host->number, "", 0, NULL, false));
     return &link->base;
 }
 

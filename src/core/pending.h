@@ -82,20 +82,6 @@ pending_end(struct pending_call *call)
     list_remove(&call->link);
 }
 
-/*
- * pending_await - wait until @call has ended, and end it if the wait times out or is cancelled.
- * **Returns** the same as skein_wait.
- */
-static inline int
-pending_await(struct pending_call *call, uint64_t deadline_ns)
-{
-    int rc = 0;
-    while (pending_is_open(call) && rc == 0)
-        rc = skein_wait(&call->answered, deadline_ns);
-    pending_end(call);
-    return rc;
-}
-
 /* pending_visit - pass each open call to @visit, which may end that call. */
 static inline void
 pending_visit(struct pending_table *table, void (*visit)(struct pending_call *call, void *arg),

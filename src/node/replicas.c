@@ -106,9 +106,7 @@ node_replicas_open_partitions(struct node_replicas *replicas,
                                      .policy = *policy,
                                      .limits = options->limits,
                                      .hooks = hooks,
-                                     .owner = owner,
-                                     .serve_root = root_access_serve,
-                                     .root_arg = &replicas->access};
+                                     .owner = owner};
     host.replica.history = history_keeper_folder(replicas->history);
     host.replica.progress = replicas->progress;
     host.replica.account = replicas->account;

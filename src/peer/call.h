@@ -90,6 +90,9 @@ struct peer_call {
     /* The caller gives up on a node that has left this call, or earlier probes, unanswered for this
      * long. So a node that has stopped answering delays only the first few calls. */
     enum timeout patience;
+    /* The handler may hold its reply back for this long, as in a long poll. Until then the node is
+     * not probed, and the caller gives up only if a connection breaks. */
+    uint64_t hold_ns;
     /* Give up at once on a node that answers no pings. Set this if a mistake does little harm. */
     bool is_hasty;
     /* While this returns true, the time does not count against `patience`. Once it returns false, a

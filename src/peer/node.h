@@ -41,8 +41,8 @@ struct peer_shard {
     struct mesh *mesh; /* the shard's own connections (peer/conn/mesh.h), or NULL */
 };
 
-/* peer_node_open - create `link->node` for the node @number, on the link's shard. */
-void peer_node_open(struct replica_link *link, uint32_t number);
+/* peer_node_open - create `link->node` on the link's shard. It takes @table. */
+void peer_node_open(struct replica_link *link, struct peer_table *table);
 /* peer_node_close - free @node, once the link delivers nothing more. Suspends. */
 void peer_node_close(struct peer_node *node);
 

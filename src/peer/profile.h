@@ -44,4 +44,16 @@ const struct peer_profile *peer_table_profile(const struct peer_table *table, ui
 /* peer_table_edit_profile - the same, for changing it. */
 struct peer_profile *peer_table_edit_profile(struct peer_table *table, uint32_t node);
 
+/* What every replica of a node repeats about that node. Unlike the profile, any shard may read and
+ * write it, so a new partition knows it from the start. */
+struct peer_remarks {
+    /* The node's wall clock, as its distance from this node's boot clock; 0 if it is unknown. */
+    int64_t clock_offset_ms;
+    bool complains; /* it finds this node unreliable */
+};
+
+/* peer_table_on_remarks, peer_table_remarks - write or read them. @table may be NULL. */
+void peer_table_on_remarks(struct peer_table *table, uint32_t node, struct peer_remarks remarks);
+struct peer_remarks peer_table_remarks(const struct peer_table *table, uint32_t node);
+
 #endif

@@ -6,7 +6,7 @@
 
 /*
  * The latest report of each node, including this one, and their exchange
- * (docs/design/nodes.md).
+ * (docs/design/nodes.md). A report belongs to its node's entry in the table of nodes.
  *
  * The module that measures a section publishes it, and offers it to its readers' nodes at least
  * once a second. A node is sent the section when it has changed, and again at intervals. Nothing is
@@ -16,9 +16,6 @@
  * Everything runs on the shard of the node's link, and nothing suspends.
  */
 
-/* The table holds this many nodes. When it is full, the entry that was used longest ago goes. */
-#define REPORTS_NODE_COUNT_MAX 320u
-
 struct peer_node;
 struct replica_link;
 struct reports;
@@ -26,8 +23,8 @@ struct reports;
 /* reports_open, reports_close - for peer_node_open and peer_node_close. */
 struct reports *reports_open(struct peer_node *node);
 void reports_close(struct reports *reports);
-/* reports_of - the table of the node that has @link. It runs on any shard. **Returns** NULL without
- * a link, and for the link of a partition's replica, which is not the node's own. */
+/* reports_of - the reports of the node that has @link. It runs on any shard. **Returns** NULL
+ * without a link, and for the link of a partition's replica, which is not the node's own. */
 struct reports *reports_of(const struct replica_link *link);
 
 /* ---- This node's report ---- */
@@ -67,7 +64,8 @@ uint64_t reports_age_ns(const struct reports *reports, enum report_section secti
  * it arrived. The time in transit makes the other clock seem slow. */
 int64_t reports_clock_ahead_ms(const struct reports *reports, uint32_t node);
 
-/* reports_node_at - the number of the node at @place in the table, or 0 after the last. */
-uint32_t reports_node_at(const struct reports *reports, uint32_t place);
+/* reports_next_node - the node that follows @node in the table of nodes, or with 0 the first one.
+ * It need not have reported. **Returns** 0 after the last. */
+uint32_t reports_next_node(const struct reports *reports, uint32_t node);
 
 #endif

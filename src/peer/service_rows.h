@@ -36,3 +36,7 @@ ROW(PEER_NEWS, 12, PEER_ONE_WAY, 0)
 ROW(PEER_DEPARTURE, 13, PEER_ONE_WAY, 0)
 /* The requests of the program that runs the node, which tells them apart by their first byte. */
 ROW(PEER_PROGRAM, 14, PEER_AT_MOST_ONCE, 0)
+/* cluster/admin/root.c; after a failure, the caller of this and the next asks another member */
+ROW(PEER_REGISTRY, 15, PEER_AT_MOST_ONCE, PEER_APART | PEER_LARGE)
+/* cluster/partition/map/agent.c; a node that the partitions cannot reach must not count as up */
+ROW(PEER_POLL, 16, PEER_AT_MOST_ONCE, PEER_APART | PEER_LARGE)

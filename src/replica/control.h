@@ -54,10 +54,6 @@ uint32_t control_each_metadata(const struct raft_entry *entry,
 
 /* ---- submitting and applying (control/control.c) ---- */
 
-/* control_want_edition - make this node, whenever it leads, raise the log edition once all members
- * support the new edition. */
-void control_want_edition(struct replica *replica);
-
 /* control_update - change the registry. **Returns** as registry_apply and replica_submit;
  * -SKEIN_EFORMAT, with nothing changed, if some member has not shown that it knows the command. */
 int control_update(struct replica *replica, const struct registry_update *update,

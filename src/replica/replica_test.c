@@ -581,7 +581,8 @@ REPLICA_SCENARIO(leads_before_it_knows_the_time, 3)
     /* Here the reports come at once, so the leader is made to forget them and what they told. */
     struct replica *replica = cluster->nodes[leader - 1].replica;
     for (uint32_t i = 0; i < replica->host->peer_count; i++)
-        peer_at(replica->host, i)->clock_offset_ms = 0;
+        peer_table_on_remarks(replica->host->nodes, peer_at(replica->host, i)->node,
+                              (struct peer_remarks){0});
     replica->clock = (struct log_clock){0};
     log_clock_see(&replica->clock, written_ms, skein_now_ns());
     test_write_ids(cluster, leader, 5, 6);

@@ -102,8 +102,10 @@ oracle_lacks_clock(const struct oracle_view *view)
 {
     const struct raft_config *config = &view->replica->config;
     for (uint32_t i = 0; view->cluster->plan.calm && i < config->count; i++) {
-        const struct peer *peer = host_peer(view->replica->host, replica_raft_node(config->ids[i]));
-        if (config->roles[i] & RAFT_VOTER && peer && peer->clock_offset_ms == 0)
+        struct host *host = view->replica->host;
+        const struct peer *peer = host_peer(host, replica_raft_node(config->ids[i]));
+        if (config->roles[i] & RAFT_VOTER && peer &&
+            peer_table_remarks(host_table(host), peer->node).clock_offset_ms == 0)
             return true;
     }
     return false;

@@ -58,7 +58,9 @@ clocks_on_proposed(const struct rules_act *act)
         return;
     for (uint32_t i = 0; i < config->count; i++) {
         const struct peer *peer = host_peer(replica->host, replica_raft_node(config->ids[i]));
-        count += (config->roles[i] & RAFT_VOTER) && (!peer || peer->clock_offset_ms != 0);
+        bool is_known =
+            !peer || peer_table_remarks(host_table(replica->host), peer->node).clock_offset_ms != 0;
+        count += (config->roles[i] & RAFT_VOTER) && is_known;
     }
     if (2 * count <= raft_config_count(config, RAFT_VOTER))
         rules_broken(act, "a new leader stamps a write before it knows a majority's clocks");

@@ -161,9 +161,6 @@ admin_open(struct skein_admin **out_admin, struct root_access *root,
         skein_admin_close(admin);
         return rc;
     }
-    /* The edition needs every member up, which is likelier now than when somebody repairs it. */
-    for (uint32_t i = 0; options->http_listen && i < admin->group_count; i++)
-        control_want_edition(replica_group(admin->replica, i));
     peer_serve(admin->peer_node, PEER_OPERATION_STEP, admin_serve_step, admin, &admin->scope);
     if (admin->replica && !admin_is_witness(admin))
         peer_serve(admin->peer_node, PEER_OPERATION, admin_serve_data_node, admin, &admin->scope);

@@ -177,8 +177,8 @@ admin_anonymous_role(struct skein_admin *admin)
 bool
 admin_is_reported_closed(const struct skein_admin *admin)
 {
-    uint32_t node;
-    for (uint32_t i = 0; !admin->root->is_known && (node = reports_node_at(admin->reports, i)); i++)
+    uint32_t node = 0;
+    while (!admin->root->is_known && (node = reports_next_node(admin->reports, node)))
         if (report_has(admin_report_of(admin, node, false), FIGURE_CLOSED))
             return true;
     return false;

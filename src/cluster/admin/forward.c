@@ -18,13 +18,10 @@
 
 #include "base/amount.h"
 #include "cluster/admin/internal.h"
+#include "cluster/partition/map/directory.h"
 #include "cluster/partition/operator.h"
-#include "core/backoff.h"
-#include "peer/liveness/peer_path.h"
-#include "peer/message.h"
 
 #define FOLLOW_NS (250 * MS_NS)
-#define PAUSE_NS_MIN (2 * MS_NS)
 #define PAUSE_NS (50 * MS_NS)
 
 /* **Ownership**: takes @value. */
@@ -58,60 +55,23 @@ finish(struct admin_call *call, struct wire_writer *reply)
 
 /* ---- the data node ---- */
 
-/* An operation may take until its deadline, as long as its member shows signs of life. */
-static bool
-still_answers(void *self, uint32_t node)
-{
-    struct peer_path path;
-    return peer_path_to(peer_shard_here(self), node, &path) &&
-           !peer_path_is_silent(&path, skein_now_ns());
-}
-
-/* Sends @request to one member after another, until one runs it. Only a request that @reads goes to
- * a further member after it may have run. **Ownership**: takes @request. */
-static int
-ask_member(struct partition_shard *shard, bool reads, json_t *request, uint64_t deadline_ns,
-           json_t **out_reply)
-{
-    struct peer_node *self = partition_peer_node(shard);
-    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS);
-    struct wire_writer text = {0};
-    put_json(&text, request);
-    const struct peer_call call = {PEER_OPERATION,
-                                   bytes_borrow(text.data, text.count),
-                                   deadline_ns,
-                                   .arg = self,
-                                   .patience = reads ? TIMEOUT_EXCHANGE : TIMEOUT_COMMIT,
-                                   .is_awaited = still_answers};
-    struct peer_reply reply;
-    uint32_t attempt_count = 0;
-    do {
-        uint32_t node = partition_choose_member(shard, attempt_count++);
-        reply = node ? peer_call(self, node, &call) : (struct peer_reply){.status = -ENOTCONN};
-        if (reply.status == -SKEIN_ETIMEDOUT)
-            reply.status = -SKEIN_EUNKNOWN;
-        if (reply.status == -ENOTCONN || reply.status == -ESHUTDOWN ||
-            reply.status == -SKEIN_ENOTLEADER || (reads && reply.status == -SKEIN_EUNKNOWN))
-            reply.status = -SKEIN_ENOLEADER;
-    } while (reply.status == -SKEIN_ENOLEADER && backoff_sleep(&backoff, deadline_ns) == 0 &&
-             skein_now_ns() < deadline_ns);
-    *out_reply = parse(reply.body);
-    bytes_unref(&reply.body);
-    wire_writer_deinit(&text);
-    return reply.status;
-}
-
 static void
 forward(struct admin_call *call)
 {
-    bool reads = strcmp(call->operation->method, "GET") == 0;
-    json_t *reply;
-    int rc =
-        ask_member(call->subject.partitions, reads,
-                   json_pack("{s:s,s:O,s:o,s:i,s:b}", "operation", call->operation->name, "args",
-                             call->args, "caller", admin_json_format("%s", call->caller.name),
-                             "role", (int)call->caller.role, "command", call->is_command),
-                   call->deadline_ns, &reply);
+    const bool reads = strcmp(call->operation->method, "GET") == 0;
+    struct wire_writer text = {0};
+    put_json(&text, json_pack("{s:s,s:O,s:o,s:i,s:b}", "operation", call->operation->name, "args",
+                              call->args, "caller", admin_json_format("%s", call->caller.name),
+                              "role", (int)call->caller.role, "command", call->is_command));
+    const struct peer_call request = {PEER_OPERATION, bytes_borrow(text.data, text.count),
+                                      call->deadline_ns,
+                                      .patience = reads ? TIMEOUT_EXCHANGE : TIMEOUT_COMMIT};
+    struct peer_reply answer =
+        directory_call_member(call->subject.partitions, (struct member_call){request, reads});
+    const int rc = answer.status;
+    json_t *reply = parse(answer.body);
+    bytes_unref(&answer.body);
+    wire_writer_deinit(&text);
     int64_t status = admin_integer(reply, "status");
     json_t *result = json_object_get(reply, "result");
     if (rc < 0 || !is_http_status(status)) {

@@ -44,9 +44,6 @@
 #define SIMULATED_BYTES (64 << 20)
 #define MEASURE_NS (200 * MS_NS)
 
-_Static_assert(REPORTS_NODE_COUNT_MAX > SKEIN_PARTITION_NODES_MAX + RAFT_MEMBERS_MAX,
-               "every node's report has a place");
-
 const enum figure admin_latency_figures[3] = {FIGURE_P50_US, FIGURE_P99_US, FIGURE_P999_US};
 
 static _Thread_local const struct admin_resources *fixed_resources;

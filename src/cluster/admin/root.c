@@ -6,6 +6,7 @@
 #include "base/amount.h"
 #include "base/units.h"
 #include "cluster/member_list.h"
+#include "cluster/partition/map/directory.h"
 #include "cluster/partition/node.h"
 #include "cluster/partition/timeouts.h"
 #include "replica/cluster_time.h"
@@ -154,21 +155,20 @@ root_access_key_role(const struct root_access *root, const struct skein_public_k
 
 /* ---- a data node's requests ---- */
 
-/* Asks @node, or any member if that is 0. A REPLICA_WRITE is not repeated once it may have arrived.
- * **Ownership**: frees @request; bytes_unref @out_reply. */
+/* Sends @request to a member, as @how says. **Ownership**: frees @request; bytes_unref @out_reply.
+ */
 static int
-ask_node(struct partition_shard *shard, uint32_t node, enum replica_kind kind,
-         struct wire_writer *request, uint64_t deadline_ns, struct bytes *out_reply)
+ask_member(struct root_access *root, struct member_call how, struct wire_writer *request,
+           uint64_t deadline_ns, struct bytes *out_reply)
 {
-    struct partition_call call = {
-        .op = PARTITION_SERVE,
-        .partition = PARTITION_DIRECTORY,
-        .node = node,
-        .call = {.kind = kind, .command = bytes_borrow(request->data, request->count)}};
-    partition_call_all(shard, &call, 1, deadline_ns);
+    how.call.service = PEER_REGISTRY;
+    how.call.body = bytes_borrow(request->data, request->count);
+    how.call.deadline_ns = deadline_ns;
+    how.call.patience = TIMEOUT_EXCHANGE;
+    const struct peer_reply reply = directory_call_member(root->partitions, how);
     wire_writer_deinit(request);
-    *out_reply = call.call.reply;
-    return call.call.status;
+    *out_reply = reply.body;
+    return reply.status;
 }
 
 int
@@ -183,8 +183,12 @@ root_fetch(struct root_access *root, bool waits, uint64_t deadline_ns)
     wire_put_u64(&request, known);
     wire_put_u8(&request, waits ? WAITS_FOR_TIME : 0);
     /* A member that knows its leader would otherwise ask itself. */
-    uint32_t node = root->replica ? replica_leader(root->replica) : 0;
-    int rc = ask_node(root->partitions, node, REPLICA_READ, &request, deadline_ns, &reply);
+    struct member_call how = {.reads = true,
+                              .node = root->replica ? replica_leader(root->replica) : 0};
+    if (waits)
+        how.call.hold_ns = HOLD_LOOK_COUNT * ROOT_LOOK_NS +
+                           timeouts_ns(partition_timeouts(root->partitions), TIMEOUT_BARRIER);
+    int rc = ask_member(root, how, &request, deadline_ns, &reply);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     uint64_t version = wire_get_u64(&in), time_ms = wire_get_u64(&in);
     if (rc == 0 && in.failed)
@@ -272,7 +276,7 @@ root_access_update(struct root_access *root, const struct registry_update *updat
         wire_writer_deinit(&request);
         return -SKEIN_ETOOBIG;
     }
-    int rc = ask_node(root->partitions, 0, REPLICA_WRITE, &request, deadline_ns, &reply);
+    int rc = ask_member(root, (struct member_call){0}, &request, deadline_ns, &reply);
     bytes_unref(&reply);
     return rc;
 }
@@ -300,7 +304,7 @@ root_access_snapshot(struct root_access *root, uint64_t deadline_ns, struct tabl
     if (root->replica)
         return snapshot_here(root->replica, deadline_ns, out_registry, out_cluster_id);
     wire_put_u8(&request, ROOT_SNAPSHOT);
-    int rc = ask_node(root->partitions, 0, REPLICA_READ, &request, deadline_ns, &reply);
+    int rc = ask_member(root, (struct member_call){.reads = true}, &request, deadline_ns, &reply);
     struct wire_reader in = wire_reader_of(reply.data, reply.count);
     const uint8_t *id = wire_get_raw(&in, CLUSTER_ID_BYTES);
     if (rc == 0 && id && (*out_registry = import(bytes_borrow(in.at, wire_left(&in)))))
@@ -376,15 +380,13 @@ serve_snapshot(struct replica *replica, struct wire_writer *reply, uint64_t dead
 }
 
 int
-root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
-                  uint64_t deadline_ns)
+root_access_serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
     struct root_access *root = arg;
-    struct wire_reader in = wire_reader_of(request.data, request.count);
+    const uint64_t deadline_ns = request->deadline_ns;
+    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     uint8_t service = wire_get_u8(&in);
     struct bytes rest = bytes_borrow(in.at, wire_left(&in));
-    if (!root->replica)
-        return -SKEIN_EPROTO;
     if (service == ROOT_RECORDS)
         return serve_records(root->replica, &in, reply, deadline_ns);
     if (service == ROOT_UPDATE)

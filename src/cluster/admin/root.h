@@ -22,8 +22,9 @@
 
 struct history_keeper;
 struct partition_shard;
+struct peer_request;
 
-/* The first byte of a request to the root. */
+/* The first byte of a request of PEER_REGISTRY. */
 enum root_service {
     ROOT_RECORDS, /* u64 version | u8 waits; the reply: u64 version | u64 log time | any records */
     ROOT_UPDATE,  /* a registry update */
@@ -130,10 +131,8 @@ int root_access_snapshot(struct root_access *root, uint64_t deadline_ns,
                          struct table **out_registry,
                          uint8_t out_cluster_id[CLUSTER_ID_BYTES]) SKEIN_MUST_CHECK;
 
-/* root_access_serve - the member's side of a data node's requests, for
- * partition_options.serve_root. */
-int root_access_serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
-                      uint64_t deadline_ns);
+/* root_access_serve - a member's handler of PEER_REGISTRY. */
+int root_access_serve(void *arg, const struct peer_request *request, struct wire_writer *reply);
 
 /* ---- between root.c, root_follow.c and root_file.c ---- */
 
@@ -149,7 +148,7 @@ void root_confirm(struct root_access *root, uint64_t at_ns);
 /* root_catch_up - control_catch_up, which also confirms the view. */
 int root_catch_up(struct root_access *root, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* root_fetch - get the current records from a member. With @waits it holds its reply for a second,
- * unless they change. **Returns** as partition_call_all. */
+ * unless they change. **Returns** as directory_call_member. */
 int root_fetch(struct root_access *root, bool waits, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 /* root_file_read - the records that the node in @dir has saved, for registry_import.
  * **Returns** as smallfile_read. */

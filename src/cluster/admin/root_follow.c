@@ -407,6 +407,9 @@ root_access_connect(struct root_access *root, struct partition_shard *partitions
 {
     root->partitions = partitions;
     peer_serve(partition_peer_node(partitions), PEER_RULES, serve_rules, root, &root->scope);
+    if (root->replica && !control_is_witness(root->replica))
+        peer_serve(partition_peer_node(partitions), PEER_REGISTRY, root_access_serve, root,
+                   &root->scope);
     skein_wake_all(&root->changed);
 }
 
@@ -414,8 +417,10 @@ void
 root_access_stop(struct root_access *root)
 {
     /* A second stop follows that of the partitions. */
-    if (root->partitions && !root->scope.cancelled)
+    if (root->partitions && !root->scope.cancelled) {
         peer_withdraw(partition_peer_node(root->partitions), PEER_RULES);
+        peer_withdraw(partition_peer_node(root->partitions), PEER_REGISTRY);
+    }
     skein_scope_cancel(&root->scope);
     skein_scope_join(&root->scope);
 }

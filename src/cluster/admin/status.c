@@ -163,7 +163,7 @@ static struct admin_sample
 sample_now(struct skein_admin *admin)
 {
     struct admin_sample sample = {.time_ms = skein_wall_ns() / MS_NS, .latency_us = {-1, -1, -1}};
-    for (uint32_t i = 0, node; (node = reports_node_at(admin->reports, i)); i++) {
+    for (uint32_t node = 0; (node = reports_next_node(admin->reports, node));) {
         const struct node_report *report = admin_report_of(admin, node, true);
         sample.requests_per_second += report_number(report, FIGURE_REQUESTS_PER_SECOND);
         for (size_t q = 0; q < BASE_COUNT_OF(sample.latency_us); q++) {

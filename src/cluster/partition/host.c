@@ -359,7 +359,7 @@ static const struct {
 } services[] = {{PEER_REPLICAS, local_report_serve},   {PEER_DIGEST, verify_serve},
                 {PEER_PRESENCE, local_presence_serve}, {PEER_ROOM, measure_serve},
                 {PEER_HALTED, halted_serve},           {PEER_HALTED_WRITES, halted_serve},
-                {PEER_HALTED_RETRY, halted_serve}};
+                {PEER_HALTED_RETRY, halted_serve},     {PEER_POLL, agent_serve_poll}};
 
 static int
 start(struct partition_host *host, char out_why[512])

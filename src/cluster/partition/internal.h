@@ -269,9 +269,8 @@ void partition_fail(struct partition_host *host, int code, const char *why);
 int agent_start(struct partition_host *host) SKEIN_MUST_CHECK;
 /* agent_spread - give @map to all shards. Suspends. */
 void agent_spread(struct partition_host *host, const struct partition_map *map);
-/* agent_answer_poll - answer a node's poll for the map. Runs on a member of the root. */
-int agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
-                      struct wire_writer *reply, uint64_t deadline_ns);
+/* agent_serve_poll - the handler of PEER_POLL. */
+int agent_serve_poll(void *host, const struct peer_request *request, struct wire_writer *reply);
 
 /* ---- admission.c ---- */
 /* partition_list_nodes - list the nodes of the shard's map in the table of nodes (host.c). */
@@ -370,11 +369,10 @@ uint64_t measure_disk_room(const struct partition_host *host);
  * publish the node's available space. It suspends. This and the next three run on shard 0.
  */
 void measure_put_partitions(struct partition_host *host, bool is_poll, struct wire_writer *out);
-/* measure_put_space, measure_take_space - write or read that space. @previous_first is the result
- * of previous_space_get_first. **Returns** false if @in is malformed. */
+/* measure_put_space, measure_take_space - write or read that space. **Returns** false if @in is
+ * malformed. */
 void measure_put_space(struct partition_host *host, struct wire_writer *out);
-bool measure_take_space(struct partition_host *host, uint32_t from, uint64_t previous_first,
-                        struct wire_reader *in);
+bool measure_take_space(struct partition_host *host, uint32_t from, struct wire_reader *in);
 /* measure_room_of - the available space that @node has last reported. */
 struct partition_room measure_room_of(struct partition_host *host, uint32_t node);
 /*
@@ -410,6 +408,13 @@ bool controller_objects(struct fence_guard *guard, const struct roster *wanted,
 bool controller_lags(const struct partition_map *map, const struct replica *root);
 /* controller_first_map - create the first map of a cluster that has none. */
 struct partition_map *controller_first_map(struct partition_host *host);
+
+/* ---- call_choice.c ---- */
+/* call_choose_member - the member of the root that should get @request after @attempt_count
+ * failures. It is 0 if there is none to call now. */
+struct member_call;
+uint32_t call_choose_member(struct partition_shard *shard, const struct member_call *request,
+                            uint32_t attempt_count);
 
 /* ---- directory.c ---- */
 /* directory_store - store @map with its epoch increased by one. **Returns** as drain_store_map. */

@@ -128,13 +128,6 @@ struct partition_options {
     uint32_t count_max;             /* 0 means SKEIN_PARTITION_COUNT_MAX */
     const struct partition_hooks *hooks;
     void *owner;
-    /*
-     * On a member of the root, answers a PARTITION_SERVE call for PARTITION_DIRECTORY, as
-     * hooks->serve does for a partition. It may be NULL.
-     */
-    int (*serve_root)(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
-                      uint64_t deadline_ns);
-    void *root_arg;
 };
 
 /*
@@ -214,9 +207,6 @@ void partition_visit_all(struct partition_host *host,
 const struct partition_options *partition_shard_options(const struct partition_shard *shard);
 /* partition_peer_node - the node's instance of the layer that reaches other nodes (peer/call.h). */
 struct peer_node *partition_peer_node(const struct partition_shard *shard);
-/* partition_choose_member - the member of the root that a data node should call after
- * @attempt_count failures, beginning with the leader. It is 0 if there is none to call now. */
-uint32_t partition_choose_member(struct partition_shard *shard, uint32_t attempt_count);
 /* partition_leader - the node that leads @partition, as far as this shard knows; 0 if unknown. */
 uint32_t partition_leader(struct partition_shard *shard, const struct partition *partition);
 /*
@@ -241,8 +231,7 @@ enum partition_op {
     PARTITION_REPLAY,
     PARTITION_MAP_READ,
     PARTITION_MAP_STORE,
-    PARTITION_POLL,
-    PARTITION_SEED,
+    PARTITION_SEED = 7, /* release 0.10.0 polls for the map with the number 6 */
     PARTITION_OP_END
 };
 

@@ -526,6 +526,20 @@ an_awaited_node_gets_more_time(void)
     EXPECT(t.has_ended && end() == -ENOTCONN);
 }
 
+static void
+a_held_reply_is_not_overdue(void)
+{
+    const struct peer_call call = {PEER_PROGRAM, .hold_ns = 2 * SECOND_NS};
+    t.nodes[2].is_mute = true;
+    begin_with(1, call);
+    EXPECT(end() == -SKEIN_ETIMEDOUT);
+    EXPECT(lap_ms() == 2000 + PATIENCE_MS);
+    /* The caller need not sit out the hold if the reply may be lost. */
+    begin_with(1, call);
+    lose(2, PEER_WAY_CURRENT);
+    EXPECT(end() == -SKEIN_ETIMEDOUT && lap_ms() < 10);
+}
+
 /* ---- a peer of release 0.10.0 ---- */
 
 #define ID "\7\0\0\0\0\0\0\0"
@@ -567,10 +581,16 @@ a_previous_node_calls(void)
     EXPECT(take_old(1, ASK, TEXT(OLD_CALL("\1") "\x82")));
     EXPECT(wire_load(t.sent.data + 8, 2) == SKEIN_ENOTLEADER);
     /* The directory's other requests stay with the partitions. */
-    EXPECT(!take_old(1, UINT32_MAX, TEXT(OLD_CALL("\1") "\1")));
-    EXPECT(!take_old(1, UINT32_MAX, TEXT(OLD_CALL("\6") "\2")));
+    EXPECT(!take_old(1, UINT32_MAX, TEXT(OLD_CALL("\5") "\2")));
+    EXPECT(!take_old(1, ASK, TEXT(OLD_CALL("\6") "\2")));
     EXPECT(take_old(1, UINT32_MAX, TEXT(OLD_CALL("\1") "\2{}")) && is(sent_from(32), TEXT("{}")));
     EXPECT(t.head.subject == UINT32_MAX && t.run_count == 2);
+    serve(PEER_POLL);
+    EXPECT(take_old(1, UINT32_MAX, TEXT(OLD_CALL("\6") "\2\0map")));
+    EXPECT(is(sent_from(32), TEXT("map")) && wire_load(t.sent.data + 10, 2) == 2);
+    serve(PEER_REGISTRY);
+    EXPECT(take_old(1, UINT32_MAX, TEXT(OLD_CALL("\1") "\1x")) && is(sent_from(32), TEXT("\1x")));
+    EXPECT(t.head.subject == UINT32_MAX && wire_load(t.sent.data + 10, 2) == 2);
 }
 
 static void
@@ -629,6 +649,15 @@ a_previous_node_is_called(void)
     old_reply(-SKEIN_ENOTLEADER, NOTHING);
     EXPECT(end() == -ESHUTDOWN);
 
+    begin(PEER_REGISTRY, TEXT("\1x"));
+    EXPECT(t.sent.data[10] == 1 && t.sent.data[11] == 0 && is(sent_from(49), TEXT("\1x")));
+    old_reply(0, TEXT("y"));
+    EXPECT(has_got(TEXT("y")));
+    begin(PEER_POLL, TEXT("\1x"));
+    EXPECT(t.sent.data[10] == 6 && t.sent.data[11] == 1 && is(sent_from(49), TEXT("\1x")));
+    old_reply(0, TEXT("y"));
+    EXPECT(has_got(TEXT("\0\0y")));
+
     begin(PEER_OPERATION_STEP, TEXT("{\"a\":1}\n"));
     const uint64_t id = t.self.calls->pending.last_id;
     int count = snprintf(text, sizeof text, SIDE "{\"ask\":%" PRIu64 ",\"a\":1}\n", id);
@@ -673,7 +702,7 @@ previous_nodes_relay_news(void)
     /* Node 1 is now a data node, whose poll node 2 has answered. */
     t.self.cluster_id = NULL;
     t.nodes[2].way = t.nodes[3].way = PEER_WAY_PREVIOUS;
-    (void)take_old(2, UINT32_MAX, TEXT(ID "\0\0" ZEROS_22));
+    previous_news_use_member(&t.self, 2);
     t.sent_count = 0;
     for (uint32_t event_count = 1; event_count <= 2; event_count++) {
         for (uint32_t node = 3; node >= 2; node--)
@@ -738,6 +767,7 @@ main(void)
                                      another_call_is_never_repeated,
                                      a_silent_node_delays_one_call,
                                      an_awaited_node_gets_more_time,
+                                     a_held_reply_is_not_overdue,
                                      a_previous_node_calls,
                                      a_previous_node_sends_side_messages,
                                      a_previous_node_is_called,

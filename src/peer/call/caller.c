@@ -84,6 +84,8 @@ try_to_send(struct caller *caller, struct target *target, uint64_t now_ns)
     if (rc == 0) {
         target->state = TARGET_SENT;
         target->may_be_lost = false;
+        if (call->hold_ns)
+            target->since_ns = now_ns + call->hold_ns;
     } else if (rc == -SKEIN_ETOOBIG || rc == -SKEIN_EPROTO) {
         end_target(caller, target, rc);
     }
@@ -119,6 +121,11 @@ static uint64_t
 watch(struct caller *caller, struct target *target, const struct peer_path *path, uint64_t now_ns)
 {
     const struct peer_call *call = caller->call;
+    if (target->state == TARGET_SENT && now_ns < target->since_ns) {
+        if (target->may_be_lost)
+            give_up(caller, target);
+        return target->since_ns;
+    }
     uint64_t look_ns = probe(path, target, now_ns);
     if (target->state == TARGET_SENT && !target->may_be_lost && call->is_awaited &&
         call->is_awaited(call->arg, path->node)) {

@@ -547,7 +547,6 @@ open_peer_table(struct link_tcp *tcp, const struct link_tcp_options *options)
         peer_table_open(tcp->node, tcp->cluster_name, options->election_ns, tcp->secure, has_pings);
     table->locate = options->locate;
     table->locate_arg = options->locate_arg;
-    tcp->base.node->table = table;
     /* The QUIC endpoint and the relay look keys up until they are closed, after the node. */
     atomic_fetch_add(&table->reference_count, 1);
     return table;
@@ -600,8 +599,8 @@ link_tcp_open(struct replica_link **out_link, const struct link_tcp_options *opt
         tcp->base.founding_wait_ns =
             net_addr_is_loopback(&tcp->self.addr) ? PEER_REDIAL_LOOPBACK_NS : PEER_REDIAL_NS;
     list_init(&tcp->outbounds);
-    peer_node_open(&tcp->base, tcp->node);
-    peer_conn_set_init(&tcp->conns, &conn_ops, open_peer_table(tcp, options), LINK_TCP_INBOUND_MAX,
+    peer_node_open(&tcp->base, open_peer_table(tcp, options));
+    peer_conn_set_init(&tcp->conns, &conn_ops, tcp->base.node->table, LINK_TCP_INBOUND_MAX,
                        PEER_HANDSHAKE_NS);
     if (!tcp->secure)
         tcp->conns.stack = SKEIN_STACK_SMALL;

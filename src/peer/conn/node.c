@@ -30,11 +30,12 @@ remove_shard(struct peer_shard *shard)
 }
 
 void
-peer_node_open(struct replica_link *link, uint32_t number)
+peer_node_open(struct replica_link *link, struct peer_table *table)
 {
     struct peer_node *node = mem_zalloc(sizeof *node);
     node->link = link;
-    node->number = number;
+    node->table = table;
+    node->number = table->node;
     node->home = skein_shard_index();
     node->shard_count = skein_shard_count();
     node->shards = mem_zalloc(node->shard_count * sizeof(struct peer_shard *));
@@ -48,8 +49,8 @@ void
 peer_node_close(struct peer_node *node)
 {
     peer_calls_close(node);
-    peer_table_close(node->table);
     reports_close(node->reports);
+    peer_table_close(node->table);
     remove_shard(node->shards[node->home]);
     for (unsigned i = 0; i < node->shard_count; i++)
         skein_assert(!node->shards[i]);

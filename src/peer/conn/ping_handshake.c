@@ -86,13 +86,8 @@ ping_greet(const struct peer_entry *peer, int *handle, bool is_keyed, struct ech
     uint8_t byte;
     *out_seal = (struct echo_seal){0};
     int rc = greet_with(peer_conn_greet, *handle, &dial, out_seal);
-    if (rc == PEER_UNANSWERED) {
-        int again = skein_socket_connect(&dial.peer.addr, dial.deadline_ns);
-        if (again < 0)
-            return again;
-        skein_close(*handle);
-        rc = greet_with(previous_greet, *handle = again, &dial, out_seal);
-    }
+    if (rc == PEER_UNANSWERED && (rc = previous_redial(handle, &dial)) == 0)
+        rc = greet_with(previous_greet, *handle, &dial, out_seal);
     ssize_t n = rc < 0 ? rc : skein_socket_recv(*handle, &byte, 1, dial.deadline_ns);
     if (n == 0)
         return -SKEIN_EEOF;

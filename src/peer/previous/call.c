@@ -3,11 +3,12 @@
  * Translates calls to and from the four formats of release 0.10.0.
  *
  * 1. A partition's call, on the shard's own connection. An idempotent service is a read of the
- *    subject ASK that begins with the service's old number. PEER_OPERATION goes to the subject
- *    DIRECTORY, and begins with ROOT_MANAGE.
+ *    subject ASK that begins with the service's old number. The subject DIRECTORY has
+ * PEER_REGISTRY, PEER_OPERATION after the byte ROOT_MANAGE, and PEER_POLL with an op of its own.
+ * The root's leader, with which the reply to a poll begins, is in the head of the reply there.
  *
  *      call:   u64 id | u16 shard | u8 op | u8 kind | 29 zeros | u64 ns left | [trace] | command
- *      reply:  u64 id | u16 error | 22 zeros | reply
+ *      reply:  u64 id | u16 error | u16 leader | 20 zeros | reply
  *
  * 2. PEER_PROGRAM, in frames of the store. Each is a note of the partitions or a side message.
  *
@@ -37,10 +38,16 @@ enum { KIND_WRITE, KIND_READ };
 #define DIRECTORY UINT32_MAX
 #define ASK PREVIOUS_CALL_SUBJECT_MIN
 #define OP_SERVE 1u
+#define OP_POLL 6u
 #define OP_TRACED 0x80u
+#define ROOT_UPDATE 1u
 #define ROOT_MANAGE 2u
 #define OLD_CALL_HEAD_BYTES 49u
 #define OLD_REPLY_HEAD_BYTES 32u
+#define LEADER_AT 10u
+#define LEADER_BYTES 2u
+/* The id of a poll has this bit, so that its reply can be told from the directory's others. */
+#define ID_OF_POLL (UINT64_C(1) << 63)
 
 #define FRAME_TAG 0xffu
 #define FRAME_HEAD_BYTES 18u
@@ -133,7 +140,8 @@ service_numbered(uint8_t number)
 static uint32_t
 subject_of(enum peer_service service)
 {
-    return service == PEER_OPERATION ? DIRECTORY : ASK;
+    bool is_roots = service == PEER_OPERATION || service == PEER_REGISTRY || service == PEER_POLL;
+    return is_roots ? DIRECTORY : ASK;
 }
 
 static int
@@ -141,14 +149,19 @@ send_partition_call(struct peer_shard *shard, uint32_t node, enum peer_service s
                     struct bytes body, uint64_t wait_ns)
 {
     const struct peer_head to = {MESH_CALL, shard->node->number, 0, subject_of(service)};
-    uint8_t head[OLD_CALL_HEAD_BYTES + 1] = {[10] = OP_SERVE};
+    const bool has_number = service != PEER_REGISTRY && service != PEER_POLL;
+    const bool writes = service == PEER_OPERATION ||
+                        (service == PEER_REGISTRY && body.count > 0 && body.data[0] == ROOT_UPDATE);
+    uint8_t head[OLD_CALL_HEAD_BYTES + 1] = {0};
     if (peer_way_apart(shard, node) == PEER_WAY_NONE)
         return -SKEIN_EAGAIN;
-    wire_store(head, id, 8);
-    head[11] = service == PEER_OPERATION ? KIND_WRITE : KIND_READ;
+    wire_store(head, service == PEER_POLL ? id | ID_OF_POLL : id, 8);
+    head[10] = service == PEER_POLL ? OP_POLL : OP_SERVE;
+    head[11] = writes ? KIND_WRITE : KIND_READ;
     wire_store(head + 41, wait_ns - wait_ns / 8, 8);
     head[OLD_CALL_HEAD_BYTES] = service == PEER_OPERATION ? ROOT_MANAGE : old_numbers[service];
-    return peer_send_apart(shard, node, &to, bytes_borrow(head, sizeof head), body, false);
+    return peer_send_apart(shard, node, &to, bytes_borrow(head, OLD_CALL_HEAD_BYTES + has_number),
+                           body, false);
 }
 
 static int
@@ -157,26 +170,48 @@ send_partition_reply(struct peer_shard *shard, const struct call_origin *to, int
 {
     const struct peer_head head = {MESH_REPLY, shard->node->number, to->lane,
                                    subject_of(to->service)};
+    struct previous_calls *previous = shard->node->previous_calls;
     uint8_t first[OLD_REPLY_HEAD_BYTES] = {0};
+    if (to->service == PEER_POLL && body.count >= LEADER_BYTES) {
+        previous->leader = (uint32_t)wire_load(body.data, LEADER_BYTES);
+        body = after(body, LEADER_BYTES);
+    }
+    /* The caller takes every reply of the directory for news about its leader. */
+    if (head.subject == DIRECTORY && status == 0)
+        wire_store(first + LEADER_AT, previous->leader, LEADER_BYTES);
     wire_store(first, to->id, 8);
     wire_store(first + 8, (uint64_t)(status == -ESHUTDOWN ? SKEIN_ENOTLEADER : -status), 2);
     return peer_send_apart(shard, to->node, &head, bytes_borrow(first, sizeof first), body, false);
 }
 
+/* **Returns** the service of *@request, and takes the service's old number off it. */
+static enum peer_service
+take_service(uint32_t subject, uint8_t op, struct bytes *request)
+{
+    const uint8_t number = request->data[0];
+    if (op == OP_POLL)
+        return PEER_POLL;
+    if (subject == DIRECTORY && number != ROOT_MANAGE)
+        return PEER_REGISTRY;
+    *request = after(*request, 1);
+    return subject == DIRECTORY ? PEER_OPERATION : service_numbered(number);
+}
+
 static bool
 take_partition_call(struct peer_node *self, const struct peer_head *head, struct bytes message)
 {
-    if (message.count <= OLD_CALL_HEAD_BYTES || (message.data[10] & ~OP_TRACED) != OP_SERVE)
+    if (message.count <= OLD_CALL_HEAD_BYTES)
         return false;
+    const uint8_t op = message.data[10] & (uint8_t)~OP_TRACED;
     size_t at = OLD_CALL_HEAD_BYTES;
     if (message.data[10] & OP_TRACED)
         at += sizeof(struct skein_trace_context);
-    if (message.count <= at || (head->subject == DIRECTORY && message.data[at] != ROOT_MANAGE))
+    if (message.count <= at || (op != OP_SERVE && (op != OP_POLL || head->subject != DIRECTORY)))
         return false;
+    struct bytes request = after(message, at);
     const struct call_origin origin = {
-        head->from, head->subject == ASK ? service_numbered(message.data[at]) : PEER_OPERATION,
-        wire_load(message.data, 8), (uint32_t)wire_load(message.data + 8, 2), send_partition_reply};
-    const struct bytes request = after(message, at + 1);
+        head->from, take_service(head->subject, op, &request), wire_load(message.data, 8),
+        (uint32_t)wire_load(message.data + 8, 2), send_partition_reply};
     if (origin.service == PEER_OPERATION && has_at(request, 0, "{\"news\":") &&
         peer_is_serving(self, PEER_OPERATION)) {
         previous_news_relay(self, head->from, request);
@@ -196,12 +231,19 @@ take_partition_reply(struct peer_node *self, const struct peer_head *head, struc
     int status = -(int)wire_load(message.data + 8, 2);
     if (status == -SKEIN_ENOTLEADER || status == -SKEIN_ECLOSED)
         status = -ESHUTDOWN;
-    if (status == 0 && head->subject == DIRECTORY)
-        self->previous_calls->member = head->from;
-    /* Most replies of the directory belong to the partitions' own calls. */
-    if (pending_find(&self->calls->pending, id))
-        call_take_reply(self->calls, head->from, PEER_OPERATION, id, status,
-                        after(message, OLD_REPLY_HEAD_BYTES));
+    /* Other replies of the directory belong to the partitions' own calls. */
+    if (!pending_find(&self->calls->pending, id & ~ID_OF_POLL))
+        return;
+    struct bytes body = after(message, OLD_REPLY_HEAD_BYTES);
+    struct wire_writer poll = {0};
+    if (id & ID_OF_POLL) {
+        wire_put_raw(&poll, message.data + LEADER_AT, LEADER_BYTES);
+        wire_put_raw(&poll, body.data, body.count);
+        body = bytes_borrow(poll.data, poll.count);
+    }
+    /* Here a service only names the connection that has answered. */
+    call_take_reply(self->calls, head->from, PEER_POLL, id & ~ID_OF_POLL, status, body);
+    wire_writer_deinit(&poll);
 }
 
 /* ---- 2. the store's frames ---- */
@@ -342,7 +384,7 @@ previous_call_send(struct peer_node *self, uint32_t node, enum peer_service serv
 {
     struct peer_shard *shard = self->calls->shard;
     const uint8_t tag = FRAME_TAG;
-    if (service == PEER_OPERATION || old_numbers[service] != 0)
+    if (subject_of(service) == DIRECTORY || old_numbers[service] != 0)
         return send_partition_call(shard, node, service, id, body, wait_ns);
     if (service == PEER_PROGRAM && body.count > 0)
         return send_frames(shard, node, body.data[0], id, after(body, 1));

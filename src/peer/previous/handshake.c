@@ -137,6 +137,17 @@ read_verdict(struct peer_conn *conn, struct peer_dial *dial)
 }
 
 int
+previous_redial(int *handle, const struct peer_dial *dial)
+{
+    int again = skein_socket_connect(&dial->peer.addr, dial->deadline_ns);
+    if (again < 0)
+        return again;
+    skein_close(*handle);
+    *handle = again;
+    return 0;
+}
+
+int
 previous_greet(struct peer_conn *conn, struct peer_dial *dial)
 {
     bool is_pings = dial->channel == LINK_PINGS;

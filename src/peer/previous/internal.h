@@ -8,7 +8,9 @@
 struct previous_calls {
     struct partial *partials; /* call.c */
     size_t partial_count, partial_capacity;
-    uint32_t member; /* the member that has last answered this node for the root, or 0 */
+    uint32_t member;         /* the member that has last answered this node for the root, or 0 */
+    uint32_t leader;         /* the root's leader, as this member has last named it to a poll */
+    uint64_t writable_bytes; /* report.c: the first field of the space that is being read */
     /* The news that this data node has last sent, and the member that it was meant for. */
     struct previous_news {
         uint32_t digest, node;

@@ -108,6 +108,12 @@ previous_news_relay(struct peer_node *self, uint32_t from, struct bytes request)
 
 /* ---- sending ---- */
 
+void
+previous_news_use_member(struct peer_node *self, uint32_t node)
+{
+    self->previous_calls->member = node;
+}
+
 /* The caller sends a message to each member in turn, but only one of them may get it. That is the
  * member that has last answered, because @node may be a witness, which takes no operations. */
 static int

@@ -18,6 +18,8 @@
 bool previous_call_take(struct peer_node *self, const struct peer_head *head, struct bytes body);
 /* previous_side_take - handle an ENVELOPE_SIDE from the link. */
 void previous_side_take(struct peer_node *self, uint32_t from, struct bytes message);
+/* previous_news_use_member - note that the member @node has answered a poll, and so can relay. */
+void previous_news_use_member(struct peer_node *self, uint32_t node);
 
 /* A member of that release has shortages in its status messages. These three do nothing for other
  * members, and for the @link of a partition. */
@@ -32,10 +34,9 @@ void previous_status_take(struct replica_link *link, uint32_t from, struct short
  * too: the writable bytes before the partitions' measurements, and the rest after them. */
 void previous_space_put_first(struct reports *reports, struct wire_writer *out);
 void previous_space_put_rest(struct reports *reports, struct wire_writer *out);
-uint64_t previous_space_get_first(struct wire_reader *in);
-/* previous_space_take_rest - skip the second field. If @in ends with it, keep both as the report of
- * @from. **Returns** whether it has done that. */
-bool previous_space_take_rest(struct reports *reports, uint32_t from, uint64_t first,
-                              struct wire_reader *in);
+void previous_space_take_first(struct reports *reports, struct wire_reader *in);
+/* previous_space_take_rest - skip the second field, without having suspended since the first. If
+ * @in ends with it, keep both as the report of @from. **Returns** whether it has done that. */
+bool previous_space_take_rest(struct reports *reports, uint32_t from, struct wire_reader *in);
 
 #endif

@@ -57,7 +57,7 @@ send_json(struct reports *reports, uint32_t node)
         skein_json_object(&json, NULL);
         skein_json_array(&json, "news");
     }
-    write_report(&json, &reports->entries[0]->report);
+    write_report(&json, &reports->own->report);
     if (!is_member) {
         skein_json_end(&json);
         skein_json_end(&json);
@@ -117,7 +117,7 @@ previous_report_take_json(struct reports *reports, uint32_t node, struct bytes t
 {
     struct node_report figures = {0};
     struct skein_json_value object, item = {0};
-    if (node == 0 || node == reports->node->number ||
+    if (node == 0 || node > UINT16_MAX || node == reports->node->number ||
         skein_json_parse((const char *)text.data, text.count, &object) < 0 || object.text[0] != '{')
         return;
     while (skein_json_next(object, &item)) {
@@ -240,7 +240,7 @@ static const enum figure space_amounts[] = {FIGURE_HELD_BYTES, FIGURE_LIMIT_BYTE
 static void
 put_amount(struct wire_writer *out, const struct reports *reports, enum figure figure)
 {
-    wire_put_u64(out, (uint64_t)report_number_or(&reports->entries[0]->report, figure, -1));
+    wire_put_u64(out, (uint64_t)report_number_or(&reports->own->report, figure, -1));
 }
 
 void
@@ -252,7 +252,7 @@ previous_space_put_first(struct reports *reports, struct wire_writer *out)
 void
 previous_space_put_rest(struct reports *reports, struct wire_writer *out)
 {
-    const struct node_report *own = &reports->entries[0]->report;
+    const struct node_report *own = &reports->own->report;
     uint8_t flags = 0;
     for (size_t i = 0; i < BASE_COUNT_OF(space_flags); i++)
         flags |= (uint8_t)(report_has(own, space_flags[i]) << i);
@@ -262,16 +262,16 @@ previous_space_put_rest(struct reports *reports, struct wire_writer *out)
         put_amount(out, reports, space_amounts[i]);
 }
 
-uint64_t
-previous_space_get_first(struct wire_reader *in)
+void
+previous_space_take_first(struct reports *reports, struct wire_reader *in)
 {
-    return wire_get_u64(in);
+    reports->node->previous_calls->writable_bytes = wire_get_u64(in);
 }
 
 bool
-previous_space_take_rest(struct reports *reports, uint32_t from, uint64_t first,
-                         struct wire_reader *in)
+previous_space_take_rest(struct reports *reports, uint32_t from, struct wire_reader *in)
 {
+    const uint64_t first = reports->node->previous_calls->writable_bytes;
     struct node_report figures = {0};
     uint8_t flags = wire_get_u8(in);
     for (size_t i = 0; i < BASE_COUNT_OF(space_flags); i++)

@@ -19,9 +19,8 @@ struct section_told {
     uint64_t until_ns; /* until then, it may believe in figures that this node has sent */
 };
 
-/* One node. An entry is never freed or moved while the table is open. */
+/* The `report` of a node's entry in the table. It is not freed until the reports are closed. */
 struct report_entry {
-    _Atomic uint32_t node;
     uint32_t process; /* the sender's, which draws it at random */
     uint64_t used_ns;
     struct node_report report;
@@ -43,9 +42,7 @@ struct reports {
     uint64_t sequence;                       /* of the last message that this node has made */
     uint64_t versions[REPORT_SECTION_COUNT]; /* raised by each change of a STEADY figure */
     uint64_t next_offer_ns;                  /* shortage.c */
-    /* The first entry is this node's. Other shards read `count`, and then that many entries. */
-    _Atomic uint32_t count;
-    struct report_entry *entries[REPORTS_NODE_COUNT_MAX];
+    struct report_entry *own;
 };
 
 /* reports_keep - make the figures of @section in @figures those of @node, for @valid_ns. It takes

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table of the nodes' reports, and the message PEER_REPORT:
+ * The nodes' reports, and the message PEER_REPORT:
  *
  *   u8 section | u32 process | u48 sequence | u32 valid for so many ms | the figures (figures.c)
  *
@@ -16,6 +16,7 @@
 #include "peer/node.h"
 #include "peer/profile.h"
 #include "peer/report/internal.h"
+#include "peer/table/entry.h"
 #include "skein/shard.h"
 
 #define SEQUENCE_BYTES 6u
@@ -25,40 +26,34 @@
 static struct report_entry *
 find_entry(const struct reports *reports, uint32_t node)
 {
-    for (uint32_t i = 0, count = reports->count; i < count; i++)
-        if (reports->entries[i]->node == node)
-            return reports->entries[i];
-    return NULL;
+    const struct peer_entry *peer = peer_table_entry(reports->node->table, node);
+    return peer ? atomic_load(&peer->report) : NULL;
 }
 
-/* A full table reuses the entry of a node that has left the cluster long ago. */
-static struct report_entry *
-reuse_oldest_entry(struct reports *reports)
+/* Frees the figures of the nodes that have left the cluster long ago. */
+static void
+forget_former_nodes(struct reports *reports)
 {
-    struct report_entry *oldest = reports->entries[1];
-    for (uint32_t i = 2; i < REPORTS_NODE_COUNT_MAX; i++)
-        if (reports->entries[i]->used_ns < oldest->used_ns)
-            oldest = reports->entries[i];
-    oldest->shortage.until_ns = 0;
-    oldest->process = 0;
-    report_deinit(&oldest->report);
-    memset(oldest->heard, 0, sizeof oldest->heard);
-    memset(oldest->told, 0, sizeof oldest->told);
-    return oldest;
+    struct peer_table *table = reports->node->table;
+    for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
+        struct report_entry *entry = atomic_load(&peer->report);
+        if (!entry || entry == reports->own || skein_now_ns() < entry->used_ns + PEER_MEMORY_NS ||
+            peer_table_listing(table, PEER_CLUSTER, peer->node, NULL) ||
+            peer_table_listing(table, PEER_MEMBERS, peer->node, NULL))
+            continue;
+        report_deinit(&entry->report);
+        memset(entry->heard, 0, sizeof entry->heard);
+    }
 }
 
 static struct report_entry *
 use_entry(struct reports *reports, uint32_t node)
 {
     struct report_entry *entry = find_entry(reports, node);
-    if (!entry && reports->count == REPORTS_NODE_COUNT_MAX) {
-        entry = reuse_oldest_entry(reports);
-        entry->node = node;
-    } else if (!entry) {
+    if (!entry) {
+        forget_former_nodes(reports);
         entry = mem_zalloc(sizeof *entry);
-        entry->node = node;
-        reports->entries[reports->count] = entry;
-        reports->count++; /* only now may other shards see it */
+        atomic_store(&peer_table_make(reports->node->table, node)->report, entry);
     }
     entry->used_ns = skein_now_ns();
     return entry;
@@ -134,9 +129,12 @@ reports_clock_ahead_ms(const struct reports *reports, uint32_t node)
 }
 
 uint32_t
-reports_node_at(const struct reports *reports, uint32_t place)
+reports_next_node(const struct reports *reports, uint32_t node)
 {
-    return place < reports->count ? reports->entries[place]->node : 0;
+    const struct peer_table *table = reports->node->table;
+    const struct peer_entry *next =
+        node ? peer_entry_next(peer_table_entry(table, node)) : peer_table_first(table);
+    return next ? next->node : 0;
 }
 
 /* ---- intervals ---- */
@@ -181,7 +179,7 @@ put_section(struct reports *reports, enum report_section section, uint64_t valid
     wire_put_u32(out, reports->process);
     wire_store(wire_put_space(out, SEQUENCE_BYTES), ++reports->sequence, SEQUENCE_BYTES);
     wire_put_u32(out, (uint32_t)amount_min(valid_ns / MS_NS, UINT32_MAX));
-    report_encode(out, &reports->entries[0]->report, section);
+    report_encode(out, &reports->own->report, section);
 }
 
 void
@@ -233,7 +231,7 @@ reports_offer(struct reports *reports, enum report_section section, uint32_t nod
     /* A node that is still joining drops messages without notice, so the interval grows slowly. */
     repeat_ns = amount_min(repeat_ns,
                            amount_max(PEER_KEEP_ALIVE_NS, told->repeat_ns * (is_repeat ? 2 : 1)));
-    bool has_figures = !is_empty(&reports->entries[0]->report, section);
+    bool has_figures = !is_empty(&reports->own->report, section);
     if (!has_figures && now_ns >= told->until_ns)
         return;
     uint64_t valid_ns = reports_valid_ns(reports, section, node, repeat_ns);
@@ -316,7 +314,7 @@ reports_open(struct peer_node *node)
     reports->node = node;
     reports->process = (uint32_t)skein_random() | 1;
     reports->listener.on_lost = on_lost;
-    (void)use_entry(reports, node->number);
+    reports->own = use_entry(reports, node->number);
     peer_handle(peer_shard_here(node), PEER_REPORT, on_message, reports);
     peer_listen(peer_shard_here(node), &reports->listener);
     return reports;
@@ -333,9 +331,12 @@ reports_close(struct reports *reports)
 {
     peer_unlisten(&reports->listener);
     peer_handle(peer_shard_here(reports->node), PEER_REPORT, NULL, NULL);
-    for (uint32_t i = 0; i < reports->count; i++) {
-        report_deinit(&reports->entries[i]->report);
-        mem_free(reports->entries[i]);
+    struct peer_table *table = reports->node->table;
+    for (struct peer_entry *peer = peer_table_first(table); peer; peer = peer_entry_next(peer)) {
+        struct report_entry *entry = atomic_exchange(&peer->report, NULL);
+        if (entry)
+            report_deinit(&entry->report);
+        mem_free(entry);
     }
     mem_free(reports);
 }

@@ -2,6 +2,7 @@
 /* Goal: node 2 knows what node 1 reports, over a network that the test plays. It never goes back to
  * older figures, forgets those of a dead node, and costs nothing while there is nothing to say. */
 #include "base/prng.h"
+#include "peer/durations.h"
 #include "peer/previous/internal.h"
 #include "peer/table/entry.h"
 #include "tests/support/clock_cases.h"
@@ -17,7 +18,6 @@ static struct {
     struct peer_listener *listeners[3];
     enum peer_way way;
     bool is_member;
-    struct peer_table *table; /* of both nodes */
     struct bytes flying[4096];
     size_t flying_count, sent_count;
 } t;
@@ -100,7 +100,7 @@ static void
 keep_alive(uint64_t keep_alive_ns)
 {
     for (uint32_t node = 1; node <= 2; node++)
-        peer_table_edit_profile(t.table, node)->keep_alive_ns = keep_alive_ns;
+        peer_table_edit_profile(t.nodes[3 - node].table, node)->keep_alive_ns = keep_alive_ns;
 }
 
 static const struct replica_peer *
@@ -115,7 +115,7 @@ node_at(const void *unused, uint32_t index, bool *out_is_removed)
 static void
 list_cluster(void)
 {
-    peer_table_set_cluster(t.table, &(struct peer_cluster){1, 3, node_at});
+    peer_table_set_cluster(t.nodes[1].table, &(struct peer_cluster){1, 3, node_at});
 }
 
 static bool
@@ -157,16 +157,16 @@ around(clock_case_fn *body)
     t.link.ops = &ops;
     t.link.node = &t.nodes[1];
     t.way = PEER_WAY_CURRENT;
-    t.table = peer_table_open(1, "", 0, NULL, false);
     for (uint32_t i = 1; i <= 2; i++)
-        t.nodes[i] = (struct peer_node){.link = &t.link, .table = t.table, .number = i};
+        t.nodes[i] = (struct peer_node){&t.link, peer_table_open(i, "", 0, NULL, false), i};
     t.sender = t.nodes[1].reports = reports_open(&t.nodes[1]);
     t.receiver = reports_open(&t.nodes[2]);
     body();
     land_all(false);
     reports_close(t.sender);
     reports_close(t.receiver);
-    peer_table_close(t.table);
+    for (uint32_t i = 1; i <= 2; i++)
+        peer_table_close(t.nodes[i].table);
 }
 
 /* ---- the sender ---- */
@@ -310,15 +310,19 @@ a_shortage_lasts_while_it_is_repeated(void)
 }
 
 static void
-a_full_table_forgets_the_oldest(void)
+former_nodes_are_forgotten(void)
 {
-    for (uint32_t node = 100; node < 100 + REPORTS_NODE_COUNT_MAX; node++) {
-        EXPECT(take(node, TEXT(HEAD("\0", "\1") "\0")) && take(100, TEXT(HEAD("\0", "\1") "\0")));
-        sleep_ms(1);
-    }
-    for (uint32_t node = 100; node < 100 + REPORTS_NODE_COUNT_MAX; node++)
+    uint32_t count = 0;
+    peer_table_set_member(t.nodes[2].table, &(struct replica_peer){.node = 100});
+    for (uint32_t node = 100; node <= 102; node++)
+        EXPECT(take(node, TEXT(HEAD("\0", "\1") "\0")));
+    sleep_ms(PEER_MEMORY_NS / MS_NS);
+    EXPECT(take(102, TEXT(HEAD("\0", "\2") "\0")) && take(103, TEXT(HEAD("\0", "\1") "\0")));
+    for (uint32_t node = 100; node <= 103; node++)
         EXPECT((reports_last(t.receiver, REPORT_STATUS, node) != NULL) == (node != 101));
-    EXPECT(reports_node_at(t.receiver, 0) == 2);
+    for (uint32_t node = 0; (node = reports_next_node(t.receiver, node));)
+        count++;
+    EXPECT(count == 5);
 }
 
 /* The keys only grow, so the receiver must never see them shrink. */
@@ -395,9 +399,12 @@ the_last_release_has_the_space_in_its_polls(void)
     static const uint8_t sample[35] = {5, 150, 0, 1, [11] = 2, [19] = 3, [27] = 4};
     struct wire_reader in = wire_reader_of(sample, sizeof sample - 1);
     struct wire_writer out = {0};
-    EXPECT(!previous_space_take_rest(t.receiver, 1, 6, &in));
+    struct wire_reader first = wire_reader_of("\xff\xff\xff\xff\xff\xff\xff\xff", 8);
+    t.nodes[2].previous_calls = &(struct previous_calls){0};
+    previous_space_take_first(t.receiver, &first);
+    EXPECT(!previous_space_take_rest(t.receiver, 1, &in));
     in = wire_reader_of(sample, sizeof sample);
-    EXPECT(previous_space_take_rest(t.receiver, 1, UINT64_MAX, &in));
+    EXPECT(previous_space_take_rest(t.receiver, 1, &in));
     const struct node_report *report = reports_last(t.receiver, REPORT_SPACE, 1);
     EXPECT(report_has(report, FIGURE_IS_ON_DISK) && report_has(report, FIGURE_EVICTS));
     EXPECT(!report_has(report, FIGURE_DIVIDES) && !report_has(report, FIGURE_WRITABLE_BYTES));
@@ -422,7 +429,7 @@ main(void)
     static clock_case_fn *cases[] = {
         a_cut_message_changes_nothing,        the_format_is_kept_and_can_grow,
         quiet_nodes_send_only_changes,        a_shortage_lasts_while_it_is_repeated,
-        a_full_table_forgets_the_oldest,      losses_and_delays_heal,
+        former_nodes_are_forgotten,           losses_and_delays_heal,
         the_last_release_gets_json_and_notes, the_last_release_has_the_space_in_its_polls};
     return CLOCK_CASES_RUN(cases, around);
 }

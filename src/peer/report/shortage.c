@@ -32,7 +32,7 @@ shortage_to_report(struct shortage_report shortage, struct node_report *report)
 struct shortage_report
 shortage_published(const struct reports *reports)
 {
-    return shortage_of_report(&reports->entries[0]->report);
+    return shortage_of_report(&reports->own->report);
 }
 
 void
@@ -64,21 +64,26 @@ shortage_publish(struct reports *reports, struct shortage_report own)
     shortage_offer(reports);
 }
 
+/* Whether @peer, which has a report, is another node whose shortage is current and is asked for. */
 static bool
-counts(const struct report_entry *entry, shortage_filter *filter, const void *arg)
+counts(const struct reports *reports, const struct peer_entry *peer, shortage_filter *filter,
+       const void *arg)
 {
-    return skein_now_ns() < entry->shortage.until_ns && (!filter || filter(arg, entry->node));
+    const struct report_entry *entry = atomic_load(&peer->report);
+    return entry != reports->own && skein_now_ns() < entry->shortage.until_ns &&
+           (!filter || filter(arg, peer->node));
 }
 
 struct short_node
 shortage_worst(const struct reports *reports, shortage_filter *filter, const void *arg)
 {
+    const struct peer_entry *peer = peer_table_first(reports->node->table);
     struct short_node worst = {0};
-    for (uint32_t i = 1, count = reports->count; i < count; i++) {
-        const struct report_entry *entry = reports->entries[i];
-        uint8_t reasons = entry->shortage.reasons;
-        if (reasons && counts(entry, filter, arg))
-            worst = short_node_worse(worst, (struct short_node){reasons, entry->node});
+    for (; peer; peer = peer_entry_next(peer)) {
+        const struct report_entry *entry = atomic_load(&peer->report);
+        uint8_t reasons = entry ? entry->shortage.reasons : 0;
+        if (reasons && counts(reports, peer, filter, arg))
+            worst = short_node_worse(worst, (struct short_node){reasons, peer->node});
     }
     return worst;
 }
@@ -86,11 +91,12 @@ shortage_worst(const struct reports *reports, shortage_filter *filter, const voi
 uint64_t
 shortage_least_room(const struct reports *reports, shortage_filter *filter, const void *arg)
 {
+    const struct peer_entry *peer = peer_table_first(reports->node->table);
     uint64_t least_bytes = UINT64_MAX;
-    for (uint32_t i = 1, count = reports->count; i < count; i++) {
-        const struct report_entry *entry = reports->entries[i];
-        uint64_t bytes = entry->shortage.room_bytes;
-        if (bytes && bytes < least_bytes && counts(entry, filter, arg))
+    for (; peer; peer = peer_entry_next(peer)) {
+        const struct report_entry *entry = atomic_load(&peer->report);
+        uint64_t bytes = entry ? entry->shortage.room_bytes : 0;
+        if (bytes && bytes < least_bytes && counts(reports, peer, filter, arg))
             least_bytes = bytes;
     }
     return least_bytes;

@@ -47,7 +47,8 @@ struct ping_meter {
 };
 
 struct peer_entry {
-    struct peer_entry *next; /* in the hash bucket */
+    struct peer_entry *next;               /* in the hash bucket */
+    struct peer_entry *_Atomic next_added; /* in the list of all entries */
     struct peer_table *table;
     uint32_t node;
     /* This node has connected to the peer. Until then the failure detector ignores the entry. */
@@ -84,6 +85,10 @@ struct peer_entry {
     struct ping_meter meter;
 
     struct peer_profile profile;
+    /* What any of the node's replicas has last said about the node (peer/profile.h). */
+    _Atomic int64_t clock_offset_ms;
+    atomic_bool complains;
+    struct report_entry *_Atomic report; /* peer/report owns it; NULL until it is needed */
 
     /* The lock guards the rest. */
     struct peer_listing listed[PEER_SCOPE_END], given;
@@ -100,6 +105,7 @@ struct peer_table {
     uint64_t timeout_ns, period_ns; /* TIMEOUT_OUTAGE and TIMEOUT_PING */
     bool has_pings;
     struct peer_entry *_Atomic buckets[PEER_TABLE_BUCKETS];
+    struct peer_entry *_Atomic first;
     _Atomic uint64_t round_trip_max_ns;
     atomic_uint ping_count; /* rises after any entry's is_asked has been set */
     _Atomic uint64_t declined_ns, declines_until_ns;
@@ -119,6 +125,7 @@ struct peer_table {
     atomic_uint version;
     pthread_mutex_t lock;   /* guards the rest */
     uint32_t cluster_epoch; /* 0 without a list of the cluster */
+    struct peer_entry *last;
     bool uses_seeds;
     struct key_history history;
 };
@@ -136,9 +143,22 @@ void peer_table_lock(struct peer_table *table);
 void peer_table_unlock(struct peer_table *table);
 /* peer_table_add - find or add the entry of @node. The caller holds the lock. */
 struct peer_entry *peer_table_add(struct peer_table *table, uint32_t node);
-/* peer_table_first, peer_entry_next - iterate over all entries. Both return NULL at the end. */
-struct peer_entry *peer_table_first(const struct peer_table *table);
-struct peer_entry *peer_entry_next(const struct peer_entry *entry);
+/* peer_table_make - the same, for a caller that does not hold the lock. */
+struct peer_entry *peer_table_make(struct peer_table *table, uint32_t node);
+
+/* peer_table_first, peer_entry_next - iterate over all entries, in the order in which they were
+ * added. Both return NULL at the end. */
+static inline struct peer_entry *
+peer_table_first(const struct peer_table *table)
+{
+    return table ? atomic_load(&table->first) : NULL;
+}
+
+static inline struct peer_entry *
+peer_entry_next(const struct peer_entry *entry)
+{
+    return atomic_load(&entry->next_added);
+}
 
 /* peer_table_entry - the entry of @node, or NULL, also if @table is NULL. Other shards read the
  * chains without a lock, which base/hash/table.h does not allow. */

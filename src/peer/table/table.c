@@ -89,30 +89,21 @@ peer_table_add(struct peer_table *table, uint32_t node)
     skein_waitq_init(&entry->wake);
     entry->next = atomic_load(&table->buckets[node % PEER_TABLE_BUCKETS]);
     atomic_store(&table->buckets[node % PEER_TABLE_BUCKETS], entry);
-    return entry;
-}
-
-static struct peer_entry *
-first_from(const struct peer_table *table, uint32_t bucket)
-{
-    struct peer_entry *entry = NULL;
-    while (!entry && bucket < PEER_TABLE_BUCKETS)
-        entry = atomic_load(&table->buckets[bucket++]);
+    atomic_store(table->last ? &table->last->next_added : &table->first, entry);
+    table->last = entry;
     return entry;
 }
 
 struct peer_entry *
-peer_table_first(const struct peer_table *table)
+peer_table_make(struct peer_table *table, uint32_t node)
 {
-    return table ? first_from(table, 0) : NULL;
-}
-
-struct peer_entry *
-peer_entry_next(const struct peer_entry *entry)
-{
-    if (entry->next)
-        return entry->next;
-    return first_from(entry->table, entry->node % PEER_TABLE_BUCKETS + 1);
+    struct peer_entry *entry = peer_table_entry(table, node);
+    if (entry)
+        return entry;
+    peer_table_lock(table);
+    entry = peer_table_add(table, node);
+    peer_table_unlock(table);
+    return entry;
 }
 
 const struct peer_profile *
@@ -127,8 +118,25 @@ struct peer_profile *
 peer_table_edit_profile(struct peer_table *table, uint32_t node)
 {
     skein_assert(skein_shard_index() == table->shard);
-    peer_table_lock(table);
-    struct peer_entry *entry = peer_table_add(table, node);
-    peer_table_unlock(table);
-    return &entry->profile;
+    return &peer_table_make(table, node)->profile;
+}
+
+void
+peer_table_on_remarks(struct peer_table *table, uint32_t node, struct peer_remarks remarks)
+{
+    if (!table)
+        return;
+    struct peer_entry *entry = peer_table_make(table, node);
+    atomic_store(&entry->clock_offset_ms, remarks.clock_offset_ms);
+    atomic_store(&entry->complains, remarks.complains);
+}
+
+struct peer_remarks
+peer_table_remarks(const struct peer_table *table, uint32_t node)
+{
+    const struct peer_entry *entry = peer_table_entry(table, node);
+    if (!entry)
+        return (struct peer_remarks){0};
+    return (struct peer_remarks){atomic_load(&entry->clock_offset_ms),
+                                 atomic_load(&entry->complains)};
 }

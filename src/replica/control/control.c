@@ -120,8 +120,8 @@ control_take(struct replica *replica, struct replica_command *command, struct by
 {
     struct bytes data = command->data;
     if (replica->edition.log < REPLICA_EDITION_CONTROL) {
+        edition_heard(replica->host); /* the command's sender waits for the edition to rise */
         /* Exactly what an older build does, which includes expiring sessions. */
-        control_want_edition(replica);
         return sessions_take(replica->sessions, data, command->time_ms, &command->data, out_reply);
     }
     if (control_untag(data, NULL, &command->data))

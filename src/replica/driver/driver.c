@@ -32,6 +32,7 @@ replica_driver_open(void)
 void
 replica_driver_use_peer_table(struct driver *driver, struct peer_table *table)
 {
+    driver->nodes = table;
     driver->peer_table = peer_table_has_detector(table) ? table : NULL;
 }
 

@@ -113,8 +113,11 @@ host_create(const struct replica_options *options)
     skein_scope_init(&host->scope);
     skein_scope_init(&host->wal_scope);
     host->driver = options->driver ? options->driver : replica_driver_open();
-    if (!options->driver)
-        replica_driver_use_peer_table(host->driver, host->nodes);
+    if (!options->driver && peer_table_has_detector(host->nodes))
+        host->driver->peer_table = host->nodes;
+    /* A new replica must not follow a jump of the clock that the node's others still distrust. */
+    host->steady_clock.offset_ms =
+        peer_table_remarks(host_table(host), options->node).clock_offset_ms;
     driver_init_host(host);
     skein_waitq_init(&host->requests.idle_wake);
     throttle_init(&host->snapshot_throttle, options->snapshot_bytes_per_second, skein_now_ns());

@@ -100,7 +100,8 @@ is_found_unreliable(const struct host *host, uint64_t now_ns)
     uint32_t count = 0;
     for (uint32_t i = 0; i < host->peer_count; i++) {
         const struct peer *peer = peer_at(host, i);
-        if (peer->is_removed || !peer->complains || !reach_has_fresh_status(host, peer, now_ns))
+        if (peer->is_removed || !peer_table_remarks(host_table(host), peer->node).complains ||
+            !reach_has_fresh_status(host, peer, now_ns))
             continue;
         int at = members_find(host->groups[0], peer->node);
         count += at >= 0 && (config->roles[at] & RAFT_VOTER);

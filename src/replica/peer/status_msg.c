@@ -165,6 +165,8 @@ status_msg_tick(struct host *host, uint64_t now_ns)
         host->status_msg.next_ns = now_ns + PEER_KEEP_ALIVE_NS;
         /* Called so that an idle node detects wall clock jumps too. */
         (void)trusted_own_ms(&host->steady_clock);
+        peer_table_on_remarks(host_table(host), host->options.node,
+                              (struct peer_remarks){host->steady_clock.offset_ms});
         balance_measure(host, now_ns);
         balance_turn(host, now_ns);
         sickness_turn(host, now_ns);
@@ -234,11 +236,12 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
         replica_wake(host->groups[0]);
     peer->has_status_msg = true;
     peer->told.is_quiet = status_msg.is_quiet && is_quiet(host);
-    peer->clock_offset_ms = trusted_offset_ms(status_msg.wall_ms);
+    const struct peer_remarks remarks = {trusted_offset_ms(status_msg.wall_ms),
+                                         status_msg.complains};
+    peer_table_on_remarks(host_table(host), from, remarks);
     peer->rank = status_msg.rank;
     peer->sync_us = status_msg.sync_us;
     peer->declines = status_msg.declines;
-    peer->complains = status_msg.complains;
     peer->shares_timing = status_msg.tick_ns == host->options.tick_ns &&
                           status_msg.election_ticks == host->options.election_ticks;
     compare_timing(host, from, &status_msg);
@@ -256,7 +259,7 @@ status_msg_on_message(struct host *host, uint32_t from, struct bytes message)
     if (replica_is_live_voter(host->groups[0], from))
         previous_status_take(host->link, from,
                              (struct shortage_report){status_msg.shortage, status_msg.room_bytes});
-    if (peer->complains)
+    if (status_msg.complains)
         sickness_on_complaint(host, peer->status_msg_ns);
 }
 

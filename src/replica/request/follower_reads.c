@@ -44,8 +44,8 @@ has_usable_state(const struct replica *replica)
 static bool
 shares_clock(struct host *host, const struct peer *leader)
 {
-    int64_t ahead_ms =
-        trusted_offset_ms(trusted_own_ms(&host->steady_clock)) - leader->clock_offset_ms;
+    int64_t ahead_ms = trusted_offset_ms(trusted_own_ms(&host->steady_clock)) -
+                       peer_table_remarks(host_table(host), leader->node).clock_offset_ms;
     return ahead_ms >= -SKEW_MS_MAX && ahead_ms <= SKEW_MS_MAX;
 }
 

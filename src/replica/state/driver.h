@@ -27,7 +27,8 @@ struct driver {
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
     struct wave wave;
-    struct peer_table *peer_table; /* the node's table of peers; may be NULL */
+    struct peer_table *nodes;      /* the table of nodes, in a shared driver; may be NULL */
+    struct peer_table *peer_table; /* that table, if it has a failure detector; else NULL */
     uint64_t timing_warning_ns;    /* the earliest time for the next warning (peer/status_msg.c) */
     struct host_keys keys;         /* empty in a shared driver, because partitions have no keys */
     struct forward_attempts attempts;

@@ -64,7 +64,6 @@ struct peer {
     bool has_hung_up;          /* the link reported it down, and no message has arrived since */
     bool has_missed_beats;     /* not heard for an election timeout, so its groups were woken */
     uint64_t sent_ns;          /* when the last message was sent to it */
-    int64_t clock_offset_ms;   /* see replica/state/trusted_time.h; 0 if it reported no clock */
     bool shares_timing;        /* its last status had this node's tick and election ticks */
     struct peer_told told;
     bool has_status_msg; /* it has sent a status message (status_msg.h) */
@@ -97,7 +96,7 @@ struct peer {
     struct session sessions[REPLICA_SESSIONS]; /* for the requests that it forwards to this node */
 
     uint32_t sync_us; /* as it last reported: peer/sickness.h */
-    bool declines, complains;
+    bool declines;
     struct peer_silence silence;
     /* The last Raft id of this peer that was logged as a refused witness. */
     uint64_t refused_witness;
@@ -212,6 +211,13 @@ host_peer(struct host *host, uint32_t node)
         if (peer->node == node && !peer->is_removed)
             return peer;
     return NULL;
+}
+
+/* host_table - the node's table of nodes, which a partition has from its driver. It may be NULL. */
+static inline struct peer_table *
+host_table(const struct host *host)
+{
+    return host->nodes ? host->nodes : host->driver->nodes;
 }
 
 /* host_knows - whether @node is one of the nodes that @host talks to. */

@@ -134,7 +134,6 @@ struct replica {
     uint64_t next_edition_ns;
     struct fence fence;
     bool has_enough_peers;  /* see propose/lone_disk.c */
-    bool wants_control;     /* the edition should rise to REPLICA_EDITION_CONTROL */
     uint64_t timer_work_ns; /* spent applying the timers' entries that this replica has proposed */
     uint64_t edition_awaited_until_ns; /* see edition_holds_sessions; 0: not begun */
     uint64_t edition_drain_until_ns;   /* see edition_drains_locks; 0: not begun */

@@ -30,7 +30,7 @@ trusted_own_ms(struct steady_clock *clock)
 int64_t
 trusted_offset_ms(uint64_t wall_ms)
 {
-    /* A peer of the first release reports no time, and so limits nothing. */
+    /* A peer without a usable clock limits nothing. */
     if (wall_ms == 0 || wall_ms > INT64_MAX / 4)
         return INT64_MAX / 4;
     return (int64_t)wall_ms - (int64_t)(skein_boot_ns() / MS_NS);
@@ -50,10 +50,12 @@ find_majority_offset(const struct replica *replica, int64_t own_offset_ms, int64
         if (!(config->roles[i] & RAFT_VOTER))
             continue;
         voter_count++;
-        const struct peer *peer = host_peer(host, replica_raft_node(id_at(config, i)));
-        int64_t offset_ms = id_at(config, i) == host->raft_id ? own_offset_ms
-                            : peer                            ? peer->clock_offset_ms
-                                                              : 0;
+        const uint32_t node = replica_raft_node(id_at(config, i));
+        int64_t offset_ms = 0; /* an earlier incarnation of this node has no clock */
+        if (id_at(config, i) == host->raft_id)
+            offset_ms = own_offset_ms;
+        else if (node != host->options.node)
+            offset_ms = peer_table_remarks(host_table(host), node).clock_offset_ms;
         if (offset_ms == 0)
             continue;
         uint32_t at = known_count++; /* sorted, the latest clock first */

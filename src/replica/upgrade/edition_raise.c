@@ -63,27 +63,6 @@ larger(uint16_t a, uint16_t b)
 }
 
 /*
- * Returns the edition that this node wants. Current builds want the newest, because every cluster
- * needs write outcomes. Builds from before outcomes raised the log edition only for keys, host
- * names or control commands, and a host with edition_max imitates them.
- */
-static struct replica_edition
-wanted(const struct replica *replica)
-{
-    struct replica_edition edition = edition_known(replica->host);
-    bool changing = replica->change.status.state == REPLICA_CHANGE_RUNNING;
-    if (edition.log >= REPLICA_EDITION_OUTCOMES || replica->wants_control ||
-        replica->edition.log >= REPLICA_EDITION_CONTROL)
-        return edition;
-    edition.log = smaller(edition.log, REPLICA_EDITION_CONTROL - 1);
-    if (!replica->host->keys->own && replica->edition.log < REPLICA_EDITION_KEYS &&
-        roster_is_plain(members_roster(replica)) &&
-        !(changing && !roster_is_plain(&replica->change.target)))
-        edition.log = smaller(edition.log, REPLICA_EDITION_KEYS - 1);
-    return edition;
-}
-
-/*
  * Returns whether this process founded the cluster together with @node, and so knows that node's
  * edition without a report from it. The knowledge is not stored, so after a restart, as in an
  * upgrade, the edition cannot rise until that member has reported.
@@ -154,7 +133,7 @@ cap_by_root(const struct replica *replica, struct replica_edition edition)
 static struct replica_edition
 common(const struct replica *replica)
 {
-    struct replica_edition all = cap_by_root(replica, wanted(replica));
+    struct replica_edition all = cap_by_root(replica, edition_known(replica->host));
     const struct roster *roster = members_roster(replica);
     const struct replica_upgrade_ops *upgrade = replica->host->options.machine_ops->upgrade;
     if (upgrade && upgrade->edition_allowed(replica->machine) < all.machine) {
@@ -260,7 +239,8 @@ edition_heard(struct host *host)
     }
     for (uint32_t i = 0; i < host->group_count; i++) {
         struct replica *replica = host->groups[i];
-        if (!replica_is_leader(replica) || edition_covers(replica->edition, wanted(replica)))
+        if (!replica_is_leader(replica) ||
+            edition_covers(replica->edition, edition_known(replica->host)))
             continue;
         replica->next_edition_ns = 0;
         if (replica->awake)
@@ -391,7 +371,7 @@ is_rise_after_restore_due(const struct replica *replica)
     const struct replica_upgrade_ops *upgrade = host->options.machine_ops->upgrade;
     if (replica->applied_index == 0) /* a new member has yet to learn the edition */
         return true;
-    struct replica_edition next = wanted(replica);
+    struct replica_edition next = edition_known(replica->host);
     if (upgrade)
         next.machine = smaller(next.machine, upgrade->edition_allowed(replica->machine));
     if (edition_covers(replica->edition, next) || migration_is_pending(replica) ||
@@ -450,13 +430,6 @@ edition_holds_sessions(struct replica *replica, uint64_t now_ns)
         return true;
     }
     return false;
-}
-
-void
-control_want_edition(struct replica *replica)
-{
-    replica->wants_control = true;
-    edition_heard(replica->host);
 }
 
 int

@@ -283,13 +283,6 @@ SCENARIO(names_wait_for_every_member)
     for (uint16_t heard = 0; heard <= REPLICA_EDITION_LOG; heard++) {
         struct replica *replica = replica_at(EDITION(keys - 1, 1), EDITION(heard, 1));
         EXPECT_IS(edition_bars_names(replica), heard < keys);
-        replica->host->options.edition_max = EDITION(REPLICA_EDITION_OUTCOMES - 1, 1);
-        EXPECT(edition_bars_names(replica)); /* nobody has asked for one */
-        replica->change.target.count = 1;
-        strcpy(replica->change.target.peers[0].host, "db-3");
-        EXPECT(edition_bars_names(replica));
-        replica->change.status.state = REPLICA_CHANGE_RUNNING;
-        EXPECT_IS(edition_bars_names(replica), heard < keys);
     }
 }
 

@@ -427,10 +427,8 @@ begin_pass(struct verifier *verifier)
 {
     struct verify_record *record = &verifier->record;
     uint64_t request = verify_last_request(verifier->admin);
-    if (replica_edition(verifier->admin->replica).log < REPLICA_EDITION_DIGESTS) {
-        control_want_edition(verifier->admin->replica);
+    if (replica_edition(verifier->admin->replica).log < REPLICA_EDITION_DIGESTS)
         return;
-    }
     if (request > record->request) {
         record->request = request;
         /* Reset the backoff on a new request, because the operator may have fixed the cause. */

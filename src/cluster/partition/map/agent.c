@@ -7,8 +7,8 @@
  *
  *   poll:  u32 epoch | the node's description | u8 POLL_ flags | its measurements (load.h) |
  *          u8 election rank | u8 no leader has answered this process yet | its space (room.h)
- *   reply: u8 REPLY_ flags | u16 count x u16 silent node | [u32 the root's edition] |
- *          a newer map, or a delta (delta.h)
+ *   reply: u16 the root's leader | u8 REPLY_ flags | u16 count x u16 silent node |
+ *          [u32 the root's edition] | a newer map, or a delta (delta.h)
  *
  * The leader refuses a poll that ends before the field "room" (available space), because it comes
  * from a release that is too old. That node then counts as down, and gets no replicas.
@@ -20,15 +20,19 @@
 #include "cluster/failure/detector.h"
 #include "cluster/partition/split/delta.h"
 #include "cluster/partition/internal.h"
+#include "cluster/partition/map/directory.h"
 #include "cluster/partition/replica/owner.h"
 #include "cluster/partition/timeouts.h"
+#include "cluster/partition/transport/attempt.h"
 #include "core/housekeeping.h"
 #include "disk/smallfile.h"
 #include "obs/log.h"
 #include "peer/durations.h"
+#include "peer/previous/previous.h"
 #include "peer/profile.h"
 #include "peer/rotation.h"
 #include "peer/shortage.h"
+#include "replica/control.h"
 #include "replica/edition.h"
 #include "replica/inspect.h"
 #include "replica/membership/relays.h"
@@ -47,7 +51,7 @@ enum { REPLY_FROM_LEADER = 1, REPLY_HAS_EDITION = 2 };
 
 static const char magic[8] = {'S', 'K', 'E', 'I', 'N', 'M', 'A', 'P'};
 
-struct delivery {
+struct spreading {
     struct partition_host *host;
     struct bytes encoded;
 };
@@ -55,8 +59,8 @@ struct delivery {
 static int64_t
 install_here(void *arg)
 {
-    const struct delivery *delivery = arg;
-    partition_install(delivery->host->shards[skein_shard_index()], delivery->encoded);
+    const struct spreading *spreading = arg;
+    partition_install(spreading->host->shards[skein_shard_index()], spreading->encoded);
     return 0;
 }
 
@@ -79,9 +83,9 @@ keep(struct partition_host *host, struct bytes encoded)
 static void
 spread(struct partition_host *host, struct bytes encoded)
 {
-    struct delivery delivery = {host, bytes_borrow(encoded.data, encoded.count)};
+    struct spreading spreading = {host, bytes_borrow(encoded.data, encoded.count)};
     if (encoded.count > 0)
-        partition_on_all(install_here, &delivery);
+        partition_on_all(install_here, &spreading);
 }
 
 void
@@ -207,9 +211,11 @@ take_delta(struct partition_host *host, const struct partition_map *base, struct
  * the leader sent the reply.
  */
 static bool
-take_reply(struct partition_host *host, const struct partition_map *base, struct bytes reply)
+take_reply(struct partition_host *host, const struct partition_map *base,
+           const struct peer_reply *reply)
 {
-    struct wire_reader in = wire_reader_of(reply.data, reply.count);
+    struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
+    uint32_t leader = wire_get_u16(&in);
     uint8_t flags = wire_get_u8(&in);
     bool leads = flags & REPLY_FROM_LEADER;
     uint32_t count = wire_get_u16(&in);
@@ -217,6 +223,8 @@ take_reply(struct partition_host *host, const struct partition_map *base, struct
     uint32_t edition = flags & REPLY_HAS_EDITION ? wire_get_u32(&in) : 0;
     if (in.failed || count > SKEIN_PARTITION_NODES_MAX)
         return false;
+    (void)call_set_hint(host->shards[0], PARTITION_DIRECTORY, leader);
+    previous_news_use_member(partition_peer_node(host->shards[0]), reply->node);
     if (flags & REPLY_HAS_EDITION)
         note_root_edition(host, edition_unpack(edition));
     if (leads) {
@@ -267,20 +275,18 @@ poll_once(struct partition_host *host)
     wire_put_u8(&out, (uint8_t)host->options.replica.election_rank);
     wire_put_u8(&out, host->silent_until_ns == 0);
     measure_put_space(host, &out);
-    struct partition_call call = {
-        PARTITION_POLL,
-        PARTITION_DIRECTORY,
-        0,
-        {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    struct bytes *reply = &call.call.reply;
-    uint64_t deadline_ns = timeouts_deadline(partition_timeouts(shard), TIMEOUT_FAILOVER);
-    bool is_answered = call_one(shard, &call, deadline_ns) == 0 && take_reply(host, base, *reply);
+    const struct timeouts timeouts = partition_timeouts(shard);
+    const struct peer_call poll = {
+        PEER_POLL, bytes_borrow(out.data, out.count), timeouts_deadline(timeouts, TIMEOUT_FAILOVER),
+        .patience = TIMEOUT_EXCHANGE, .hold_ns = HOLD_NS + timeouts_ns(timeouts, TIMEOUT_EXCHANGE)};
+    struct peer_reply reply = directory_call_member(shard, (struct member_call){poll, true});
+    bool is_answered = reply.status == 0 && take_reply(host, base, &reply);
     if (!is_answered)
         (void)!skein_sleep(skein_deadline_in(RETRY_NS));
     else if (!host->owner_recorded)
         record_owner(host);
     partition_map_unref(base);
-    bytes_unref(reply);
+    bytes_unref(&reply.body);
     wire_writer_deinit(&out);
     return is_answered;
 }
@@ -474,11 +480,15 @@ put_map(struct partition_host *host, uint32_t base_epoch, struct wire_writer *re
 }
 
 int
-agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes request,
-                  struct wire_writer *reply, uint64_t deadline_ns)
+agent_serve_poll(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
+    struct partition_host *host = arg;
     struct partition_shard *shard = host->shards[0];
-    struct wire_reader in = wire_reader_of(request.data, request.count);
+    const uint32_t from = request->from;
+    const uint64_t deadline_ns = request->deadline_ns;
+    if (!host->options.root || control_is_witness(host->options.root))
+        return -SKEIN_ENOTLEADER;
+    struct wire_reader in = wire_reader_of(request->body.data, request->body.count);
     struct description description;
     uint32_t epoch = wire_get_u32(&in);
     if (!partition_node_decode(&in, &description.said) || description.said.peer.node != from)
@@ -498,6 +508,7 @@ agent_answer_poll(struct partition_host *host, uint32_t from, struct bytes reque
     remember_map(host);
     while (leads && rc == 0 && shard->map->epoch <= epoch)
         rc = skein_wait(&shard->map_changed, until_ns < deadline_ns ? until_ns : deadline_ns);
+    wire_put_u16(reply, (uint16_t)replica_leader(host->options.root));
     wire_put_u8(reply, (leads ? REPLY_FROM_LEADER : 0) | (tells_edition ? REPLY_HAS_EDITION : 0));
     wire_put_u16(reply, (uint16_t)host->silent_count);
     for (uint32_t i = 0; i < host->silent_count; i++)

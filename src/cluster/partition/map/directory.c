@@ -1,12 +1,61 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The map in the root: read by any node, and replaced by compare-and-swap on its epoch. */
+/* How any node uses the root: it calls a member, reads the map, or replaces the map by
+ * compare-and-swap on its epoch. */
+#include "cluster/partition/map/directory.h"
+
+#include <errno.h>
+
 #include "base/audit_act.h"
 #include "cluster/partition/internal.h"
 #include "cluster/partition/map/drain.h"
+#include "core/backoff.h"
 #include "replica/control.h"
 #include "replica/replica.h"
 
 #define RETRY_NS (10 * MS_NS)
+#define PAUSE_NS_MIN (2 * MS_NS)
+#define PAUSE_NS_MAX (50 * MS_NS)
+
+/* ---- calling a member ---- */
+
+static bool
+still_answers(void *shard, uint32_t node)
+{
+    return !mesh_is_mute(shard, node, skein_now_ns());
+}
+
+static bool
+may_ask_another(const struct member_call *request, int status)
+{
+    if (status == -SKEIN_EUNKNOWN)
+        return request->reads;
+    return status == -ENOTCONN || status == -ESHUTDOWN || status == -SKEIN_ENOTLEADER ||
+           status == -SKEIN_ENOLEADER || status == -SKEIN_ECLOSED || status == -SKEIN_ELATCHED;
+}
+
+struct peer_reply
+directory_call_member(struct partition_shard *shard, struct member_call request)
+{
+    const uint64_t deadline_ns = request.call.deadline_ns;
+    struct backoff backoff = backoff_of(PAUSE_NS_MIN, PAUSE_NS_MAX);
+    uint32_t attempt_count = 0;
+    skein_assert(shard->index == 0);
+    request.call.arg = shard;
+    request.call.is_awaited = still_answers;
+    do {
+        struct peer_reply reply = {.status = -ENOTCONN};
+        uint32_t node = call_choose_member(shard, &request, attempt_count++);
+        if (node)
+            reply = peer_call(partition_peer_node(shard), node, &request.call);
+        if (reply.status == -SKEIN_ETIMEDOUT)
+            reply.status = -SKEIN_EUNKNOWN;
+        if (!may_ask_another(&request, reply.status))
+            return reply;
+    } while (backoff_sleep(&backoff, deadline_ns) == 0 && skein_now_ns() < deadline_ns);
+    return (struct peer_reply){.status = skein_cancelled() ? -SKEIN_ECANCELED : -SKEIN_ENOLEADER};
+}
+
+/* ---- the map ---- */
 
 /* Without a map, the reply is the first one that the cluster would get, at epoch 0. */
 static int
@@ -48,10 +97,6 @@ int
 directory_serve(struct partition_host *host, uint32_t from, enum partition_op op,
                 struct bytes request, struct wire_writer *reply, uint64_t deadline_ns)
 {
-    if (op == PARTITION_POLL)
-        return agent_answer_poll(host, from, request, reply, deadline_ns);
-    if (op == PARTITION_SERVE && host->options.serve_root)
-        return host->options.serve_root(host->options.root_arg, from, request, reply, deadline_ns);
     if (op == PARTITION_MAP_READ)
         return serve_read(host, reply, deadline_ns);
     struct partition_map *map = op == PARTITION_MAP_STORE ? partition_map_decode(request) : NULL;

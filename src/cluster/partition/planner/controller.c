@@ -64,11 +64,11 @@ controller_heard(struct partition_host *host, uint32_t node, bool is_outdated,
 {
     struct sighting *sighting = sighting_of(host, node);
     uint64_t now_ns = skein_now_ns();
-    uint64_t previous_first = previous_space_get_first(report);
+    previous_space_take_first(reports_of(host->options.link), report);
     (void)partition_report_take(&host->controller->reports, report, now_ns);
     sighting->rank = wire_get_u8(report);
     bool has_started = wire_get_u8(report) != 0;
-    is_outdated |= !measure_take_space(host, node, previous_first, report);
+    is_outdated |= !measure_take_space(host, node, report);
     if (is_outdated && !sighting->is_refused)
         obs_log(OBS_ERROR, "partition", "refusing a peer of a release before " OLDEST_PEER_RELEASE,
                 "node=%u peer=%u remedy=\"" OLDEST_PEER_REMEDY "\"", host->options.replica.node,

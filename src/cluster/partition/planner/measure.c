@@ -204,12 +204,10 @@ measure_put_space(struct partition_host *host, struct wire_writer *out)
 }
 
 bool
-measure_take_space(struct partition_host *host, uint32_t from, uint64_t previous_first,
-                   struct wire_reader *in)
+measure_take_space(struct partition_host *host, uint32_t from, struct wire_reader *in)
 {
     struct reports *reports = reports_of(host->options.link);
-    return previous_space_take_rest(reports, from, previous_first, in) ||
-           reports_take(reports, from, in);
+    return previous_space_take_rest(reports, from, in) || reports_take(reports, from, in);
 }
 
 struct partition_room
@@ -253,9 +251,9 @@ ask_nodes(void *arg)
     for (uint32_t i = 0; i < replies.count; i++) {
         const struct peer_reply *reply = &replies.list[i];
         struct wire_reader in = wire_reader_of(reply->body.data, reply->body.count);
-        uint64_t previous_first = previous_space_get_first(&in);
+        previous_space_take_first(reports_of(inquiry->host->options.link), &in);
         if (partition_report_take(&reports, &in, skein_now_ns()) &&
-            measure_take_space(inquiry->host, reply->node, previous_first, &in))
+            measure_take_space(inquiry->host, reply->node, &in))
             inquiry->load->rooms[partition_map_node(map, reply->node) - map->nodes] =
                 measure_room_of(inquiry->host, reply->node);
     }

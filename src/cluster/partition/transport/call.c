@@ -366,13 +366,9 @@ begin(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns, u
     }
     /* A call that is safe to repeat is retried, possibly on another node, after a timeout that
      * doubles with every second slow attempt. The quick refusals during an outage do not count, or
-     * a message that is lost at its end would be awaited for minutes. A poll for the map instead
-     * gets the base timeout plus one second, because the root may delay its answer for that long.
-     */
+     * a message that is lost at its end would be awaited for minutes. */
     attempt->patience_ns = timeouts_ns(partition_timeouts(shard), TIMEOUT_BARRIER);
-    uint64_t patience_ns = call->op == PARTITION_POLL
-                               ? SECOND_NS + attempt->patience_ns
-                               : attempt->patience_ns << amount_min(attempt->slow_count / 2, 8);
+    uint64_t patience_ns = attempt->patience_ns << amount_min(attempt->slow_count / 2, 8);
     patience_ns += call->call.command.count * PEER_PATH_NS_PER_BYTE +
                    slow_line_ms(partition_timeouts(shard), call->call.command.count) * MS_NS;
     bool is_brief = delivery_is_repeatable(&attempt->delivery) && call->op != PARTITION_SERVE;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a shard has learned about the partitions' leaders, and which node gets a call. */
+#include "cluster/partition/map/directory.h"
 #include "cluster/partition/transport/attempt.h"
 #include "replica/inspect.h"
 #include "peer/liveness/peer_table.h"
@@ -225,19 +226,23 @@ tries_own_replica(struct partition_shard *shard, const struct attempt *attempt, 
 }
 
 uint32_t
-partition_choose_member(struct partition_shard *shard, uint32_t attempt_count)
+call_choose_member(struct partition_shard *shard, const struct member_call *request,
+                   uint32_t attempt_count)
 {
-    struct partition_call call = {PARTITION_SERVE, PARTITION_DIRECTORY};
-    struct attempt attempt = {
-        .call = &call, .delivery.kind = DELIVERY_ONCE, .count = attempt_count};
+    /* A node polls in order to be admitted, and would rather poll a doubtful member than none. */
+    const bool is_poll = request->call.service == PEER_POLL;
+    struct partition_call call = {PARTITION_SERVE, PARTITION_DIRECTORY, request->node};
+    struct attempt attempt = {.call = &call,
+                              .delivery.kind = is_poll ? DELIVERY_HARMLESS : DELIVERY_ONCE,
+                              .count = attempt_count};
     uint64_t now_ns = skein_now_ns();
-    if (atomic_load(&shard->host->admission.state) != PARTITION_SERVING)
+    if (!is_poll && atomic_load(&shard->host->admission.state) != PARTITION_SERVING)
         return 0;
     call_choose(shard, &attempt, now_ns);
-    /* A member that has been quiet must first answer a probe, because the call is sent only once.
-     */
-    bool answers = attempt.node && mesh_reach(shard, attempt.node, now_ns) == PEER_ANSWERS;
-    return answers ? attempt.node : 0;
+    if (is_poll || attempt.node == 0)
+        return attempt.node;
+    /* A member that has been quiet must first answer a probe, because the call is sent once. */
+    return mesh_reach(shard, attempt.node, now_ns) == PEER_ANSWERS ? attempt.node : 0;
 }
 
 void

@@ -19,8 +19,7 @@
 static bool
 is_long_poll(const struct partition_call *call)
 {
-    return call->op == PARTITION_POLL ||
-           (call->op == PARTITION_SERVE && call->call.kind == REPLICA_READ);
+    return call->op == PARTITION_SERVE && call->call.kind == REPLICA_READ;
 }
 
 /* Adds the call to its node's long polls, and returns whether it may sleep. Thousands of blocked
@@ -69,7 +68,7 @@ call_watch(struct partition_shard *shard, struct attempt *attempt, uint64_t now_
         next_ns = amount_min(now_ns + options->tick_ns,
                              peer_table_await(link_peer_table(shard->host->options.link),
                                               attempt->node, attempt->sent_ns));
-    } else if (attempt->call->partition != PARTITION_DIRECTORY) {
+    } else {
         if (is_watched_by_another(shard, attempt, now_ns))
             return SKEIN_NEVER;
         /* Have the peer table watch the node, because a client is waiting for this long poll, and

@@ -23,6 +23,8 @@ int previous_greeting_decode(uint8_t protocol, struct wire_reader *in, bool is_k
 int previous_send_answer(struct peer_conn *conn, const struct peer_greeting *greeting,
                          const struct peer_answer *answer, uint64_t deadline_ns) SKEIN_MUST_CHECK;
 
+/* previous_redial - replace the socket *@handle by a new one to the peer of @dial. */
+int previous_redial(int *handle, const struct peer_dial *dial) SKEIN_MUST_CHECK;
 /* previous_greet - as peer_conn_greet, on a new stream, after that has returned PEER_UNANSWERED. */
 int previous_greet(struct peer_conn *conn, struct peer_dial *dial) SKEIN_MUST_CHECK;
 /* previous_connect - the same for @mesh, after @failure_count failures in a row. It opens the new

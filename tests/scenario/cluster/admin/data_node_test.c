@@ -96,12 +96,11 @@ static struct {
 static uint32_t poll_count;
 
 static int
-serve(void *arg, uint32_t from, struct bytes request, struct wire_writer *reply,
-      uint64_t deadline_ns)
+serve(void *arg, const struct peer_request *request, struct wire_writer *reply)
 {
-    poll_count += request.data[0] == ROOT_RECORDS;
-    if (!played.reply || request.data[0] != played.service)
-        return root_access_serve(arg, from, request, reply, deadline_ns);
+    poll_count += request->body.data[0] == ROOT_RECORDS;
+    if (!played.reply || request->body.data[0] != played.service)
+        return root_access_serve(arg, request, reply);
     sleep_ns(10 * MS_NS);
     wire_put_raw(reply, played.reply, played.count);
     return 0;
@@ -112,7 +111,8 @@ play(enum root_service service, const char *reply, size_t count)
 {
     played = (typeof(played)){service, reply, count};
     for (uint32_t i = 1; i < DATA_NODE; i++)
-        admins[i]->partitions->host->options.serve_root = serve;
+        peer_serve(admins[i]->peer_node, PEER_REGISTRY, serve, admins[i]->root,
+                   &admins[i]->root->scope);
 }
 
 #define REPLY(service, text) play(service, text, sizeof(text) - 1)

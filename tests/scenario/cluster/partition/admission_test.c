@@ -89,9 +89,8 @@ PARTITION_SCENARIO(poll_by_an_outdated_map, {1, .manual = true}, SKEIN_PARTITION
     skein_scope_init(&scope);
     EXPECT_IS(skein_spawn(&scope, "catch-up", put_map_back, shard->map, SKEIN_STACK_LARGE), 0);
     shard->map = outdated;
-    EXPECT_IS(
-        agent_answer_poll(shard->host, 4, bytes_borrow(poll.data, poll.count), &reply, soon()),
-        -SKEIN_EIDENTITY);
+    const struct peer_request request = {PEER_POLL, 4, bytes_borrow(poll.data, poll.count), soon()};
+    EXPECT_IS(agent_serve_poll(shard->host, &request, &reply), -SKEIN_EIDENTITY);
     skein_scope_join(&scope);
     sleep_ms(1000);
     EXPECT(!partition_map_node(shard->map, 4));

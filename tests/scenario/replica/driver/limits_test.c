@@ -6,6 +6,7 @@
 #include "tests/scenario/fixture/replicas.h"
 
 #include "disk/wal/wal_int.h"
+#include "peer/table/entry.h"
 #include "raft/inspect.h"
 #include "replica/control.h"
 #include "replica/options.h"
@@ -23,9 +24,11 @@ fake_group(const char *members)
 {
     static struct replica replica;
     static struct host host;
+    static struct driver driver;
     memset(&replica, 0, sizeof replica);
     memset(&host, 0, sizeof host);
     replica.host = &host;
+    host.driver = &driver;
     host.raft_id = bootstrap_raft_id(1, 1);
     for (uint32_t i = 0; members[i]; i++, replica.config.count++) {
         replica.config.ids[i] = bootstrap_raft_id(i + 1, 1);
@@ -58,13 +61,17 @@ REPLICA_SCENARIO(trusted_clocks, 1)
     for (size_t i = 0; i < BASE_COUNT_OF(rows); i++) {
         struct replica *replica = fake_group(rows[i].members);
         const uint64_t stamp_ms = rows[i].stamp_ms == UNKNOWN ? 0 : wall_ms + rows[i].stamp_ms;
+        struct host *host = replica->host;
         replica->clock.time_ms = 1;
+        host->nodes = peer_table_open(1, "", 0, NULL, false);
         for (uint32_t p = 0; p < replica->host->peer_count; p++)
             if (rows[i].peers_ms[p] != UNKNOWN)
-                replica->host->peers[p].clock_offset_ms =
-                    trusted_offset_ms(wall_ms + rows[i].peers_ms[p]);
+                peer_table_on_remarks(
+                    host->nodes, host->peers[p].node,
+                    (struct peer_remarks){trusted_offset_ms(wall_ms + rows[i].peers_ms[p])});
         EXPECT_IN(trusted_time_ms(replica), stamp_ms, stamp_ms + 2);
         EXPECT(members_find(replica, 99) == -1);
+        peer_table_close(host->nodes);
     }
     /* A new log has no stamp to go on from while too few have reported. */
     EXPECT_IN(trusted_time_ms(fake_group("vvv")), wall_ms, wall_ms + 2);

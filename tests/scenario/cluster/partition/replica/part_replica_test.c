@@ -2,6 +2,7 @@
 /* Goal: a partition's replica gets its shard's part of the node's limits, follows a reload and the
  * policy's rate, is reported, and counts for the node's readiness. A poll of the root brings only
  * what is new. */
+#include "cluster/partition/map/directory.h"
 #include "cluster/partition/split/delta.h"
 #include "raft/internal.h"
 #include "replica/white_box.h"
@@ -288,16 +289,15 @@ poll_the_root(struct skein_partitions *node)
     measure_put_partitions(shard->host, true, &out);
     wire_put_u16(&out, 0); /* its rank, and that it has not just started */
     measure_put_space(shard->host, &out);
-    struct partition_call call = {
-        PARTITION_POLL,
-        PARTITION_DIRECTORY,
-        0,
-        {.kind = REPLICA_READ, .command = bytes_borrow(out.data, out.count)}};
-    poll.status = call_one(shard, &call, soon());
+    const struct peer_call call = {PEER_POLL, bytes_borrow(out.data, out.count), soon(),
+                                   .patience = TIMEOUT_EXCHANGE};
+    struct peer_reply reply = directory_call_member(shard, (struct member_call){call, true});
+    poll.status = reply.status;
     wire_writer_deinit(&out);
     if (poll.status < 0)
         return;
-    struct wire_reader in = wire_reader_of(call.call.reply.data, call.call.reply.count);
+    struct wire_reader in = wire_reader_of(reply.body.data, reply.body.count);
+    EXPECT(wire_get_u16(&in) == reply.node); /* the leader */
     EXPECT(wire_get_u8(&in) == (poll.flags | 1));
     poll.silent_count = wire_get_u16(&in);
     for (uint32_t i = 0; i < poll.silent_count; i++)
@@ -307,7 +307,7 @@ poll_the_root(struct skein_partitions *node)
     poll.map_bytes = wire_left(&in);
     poll.has_delta = delta_is(bytes_borrow(in.at, wire_left(&in)));
     poll.took_ms = ms_since(begun_ns);
-    bytes_unref(&call.call.reply);
+    bytes_unref(&reply.body);
 }
 
 static void
