@@ -12,7 +12,7 @@ backend_sources = files('backend/descriptor.c', 'backend/io_storage.c', 'backend
   'io/io_file_map.c', 'io/io_file_reader.c', 'io/io_file_send.c', 'io/io_file_stream.c',
   features.get('HAVE_INOTIFY') == 1 ? 'io/io_file_watch.c' : 'io/io_file_poll.c',
   'io/io_file_tree.c', 'io/piece.c', 'backend/helper_queue.c', 'io/io_file_whole.c', 'io/io_file_writer.c', 'io/poll_set.c', 'io/text_file.c',
-  'backend/ready/io_ready.c', 'backend/ready/io_ready_try.c', 'backend/ready/poll.c', 'backend/quiet.c', 'backend/thread.c', 'io/echo.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket/socket_call.c', 'backend/socket/socket_message.c', 'backend/socket/socket_option.c')
+  'backend/ready/io_ready.c', 'backend/ready/io_ready_try.c', 'backend/ready/poll.c', 'backend/path_watch.c', 'backend/quiet.c', 'backend/thread.c', 'io/echo.c', 'io/io_socket_splice.c', 'backend/splice.c', 'backend/socket/socket_call.c', 'backend/socket/socket_message.c', 'backend/socket/socket_option.c')
 if liburing.found()
   backend_sources += files('backend/uring/uring.c', 'backend/uring/uring_buffers.c', 'backend/uring/uring_gather.c',
     'backend/uring/uring_prepare.c', 'backend/uring/uring_stream.c')
@@ -57,7 +57,7 @@ if build_tests
   core_tests_shards = ['smp/call', 'smp/runtime', 'smp/mailbox', 'smp/placement', 'smp/poll_budget',
     'mem/heap', 'mem/slice']
   core_tests_sched = liburing.found() ? ['backend/uring/uring_gather', 'backend/uring/uring_prepare', 'backend/splice'] : []
-  core_tests_sched += ['backend/io_helper', 'io/io_file_stream', 'io/text_file', 'sched/group', 'sched/group_queues', 'sched/group_shards', 'sched/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'shard/guest', 'sched/watch']
+  core_tests_sched += ['backend/io_helper', 'backend/path_watch', 'io/io_file_stream', 'io/text_file', 'sched/group', 'sched/group_queues', 'sched/group_shards', 'sched/io_class', 'smp/metrics_gather', 'process/process', 'process/shutdown', 'shard/guest', 'sched/watch']
   core_tests_threads = ['sync/future_shards', 'sched/group_queues', 'sched/group_shards', 'mem/heap', 'fiber/fiber', 'sched/timer']
   foreach t : core_tests_shards + core_tests_sched + core_tests_fibers
     test('core/' + fs.name(t),

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Picking up a renewed certificate. */
 #include "http/server/server.h"
+#include "net/tls/changes.h"
 
 static void
 reload_main(void *arg)
@@ -14,6 +15,8 @@ reload_main(void *arg)
             skein_wait(&reloader->wake, skein_deadline_in(server->options.tls_reload_ns)) ==
                 -SKEIN_ECANCELED)
             return;
+        if (reloader->asked)
+            tls_expect_changes(server->tls);
         reloader->asked = false;
         (void)tls_watch_turn(&watch);
     }

@@ -10,6 +10,7 @@
 #include "core/sched/sanitizer.h"
 #include "base/mem.h"
 #include "base/usage.h"
+#include "core/backend/path_watch.h"
 #include "core/why.h"
 #include "net/tls/open.h"
 
@@ -198,6 +199,7 @@ replace_credentials(struct skein_tls *tls, struct tls_credentials *fresh)
     pthread_mutex_lock(&tls->lock);
     struct tls_credentials *old = tls->credentials;
     tls->credentials = fresh;
+    tls->generation++;
     pthread_mutex_unlock(&tls->lock);
     tls_credentials_release(old);
 }
@@ -267,6 +269,7 @@ skein_tls_close(struct skein_tls *tls)
         gnutls_priority_deinit(tls->stream_priority);
     if (tls->quic_priority)
         gnutls_priority_deinit(tls->quic_priority);
+    path_watch_close(tls->changes.watch);
     tls_credentials_release(tls->credentials);
     pthread_mutex_destroy(&tls->lock);
     mem_free(tls->sources);

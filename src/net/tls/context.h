@@ -54,6 +54,7 @@ struct tls_credentials {
     size_t input_count;
     /* A hash of the files' versions when they were last found to hold `inputs`, or 0. */
     _Atomic uint64_t confirmed_stamp;
+    struct tls_period leaf_period, issuer_period; /* of the first among all chains to expire */
     struct tls_period *authority_periods, crl_period;
     size_t authority_count;
     uint64_t expiry_wall_ns;
@@ -69,6 +70,13 @@ struct tls_source {
 
 /* Positions in `sources`. Each certificate takes two: its chain, then its key. */
 enum { TLS_SOURCE_CA, TLS_SOURCE_CRL, TLS_SOURCE_CHAINS };
+
+/* The state of changes.c. Only the caller that has set `is_in_use` touches the other fields. */
+struct tls_changes {
+    atomic_bool is_in_use;
+    struct path_watch *watch; /* NULL if there is none */
+    uint64_t confirmed_generation, recheck_ns;
+};
 
 struct skein_tls {
     uint64_t magic; /* base/usage.h */
@@ -89,6 +97,8 @@ struct skein_tls {
 
     pthread_mutex_t lock;
     struct tls_credentials *credentials;
+    _Atomic uint64_t generation; /* rises whenever `credentials` may no longer match the files */
+    struct tls_changes changes;
     struct skein_list queues; /* a handshake queue for each shard that has handshakes in progress */
 
     atomic_uint_least64_t handshake_count, resumed_count, pending_count;

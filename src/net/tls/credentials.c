@@ -146,6 +146,8 @@ add_chain(struct tls_credentials *c, const struct tls_input *certificates,
     int rc = same ? 0 : parse_chain(chain, certificates, key, error);
     if (rc < 0)
         return rc;
+    tls_period_keep_first(&c->leaf_period, chain->leaf_period);
+    tls_period_keep_first(&c->issuer_period, chain->issuer_period);
     uint64_t expiry_s = chain->leaf_period.end_s;
     uint64_t expiry_ns = expiry_s < UINT64_MAX / SECOND_NS ? expiry_s * SECOND_NS : UINT64_MAX;
     if (c->chain_count == 1 || expiry_ns < c->expiry_wall_ns)

@@ -8,6 +8,7 @@
 #include "core/why.h"
 #include "net/identity/digest.h"
 #include "net/identity/key_error.h"
+#include "net/tls/changes.h"
 #include "net/tls/expiry.h"
 #include "net/tls/open.h"
 #include "net/tls/secret.h"
@@ -97,6 +98,18 @@ int
 skein_tls_reload(struct skein_tls *tls, struct skein_tls_error *out_error)
 {
     return -EOPNOTSUPP;
+}
+
+int
+tls_reload_changes(struct skein_tls *tls, struct skein_tls_error *out_error)
+{
+    skein_unreachable();
+}
+
+void
+tls_expect_changes(struct skein_tls *tls)
+{
+    skein_unreachable();
 }
 
 int

@@ -102,12 +102,9 @@ tls_periods_read(struct skein_tls *tls, uint64_t now_s, struct tls_period out[TL
 {
     struct tls_credentials *c = tls_credentials_acquire(tls);
     bool any_valid = has_valid_authority(c, now_s);
-    for (size_t part = 0; part < TLS_PART_COUNT; part++)
-        out[part] = (struct tls_period){0};
-    for (size_t i = 0; i < c->chain_count; i++) {
-        tls_period_keep_first(&out[TLS_PART_CERTIFICATE], c->chains[i].leaf_period);
-        tls_period_keep_first(&out[TLS_PART_INTERMEDIATE], c->chains[i].issuer_period);
-    }
+    out[TLS_PART_CERTIFICATE] = c->leaf_period;
+    out[TLS_PART_INTERMEDIATE] = c->issuer_period;
+    out[TLS_PART_AUTHORITY] = (struct tls_period){0};
     for (size_t i = 0; i < c->authority_count; i++)
         if (!any_valid || covers(c->authority_periods[i], now_s))
             tls_period_keep_first(&out[TLS_PART_AUTHORITY], c->authority_periods[i]);

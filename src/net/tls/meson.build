@@ -4,7 +4,7 @@ gnutls = libs['gnutls']
 have_tls = gnutls.found()
 tls_sources = files('../identity/public_key.c', 'failure.c', 'watch.c')
 if have_tls
-  tls_sources += files('../identity/key.c', 'context.c', 'credentials.c', 'expiry.c', 'explain.c', 'file_form.c',
+  tls_sources += files('../identity/key.c', 'changes.c', 'context.c', 'credentials.c', 'expiry.c', 'explain.c', 'file_form.c',
     'handshake.c', 'names.c', 'self_signed.c', 'session.c', 'simulated.c', 'steady.c', 'stream.c', 'ticket.c', 'verify.c')
   libskein_deps += gnutls
 else

@@ -5,8 +5,12 @@
 #include <gnutls/x509.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/units.h"
+#include "core/backend/path_watch.h"
+#include "core/sched/internal.h"
+#include "net/tls/changes.h"
 #include "skein/unstable/files.h"
 #include "tests/support/net_fixture.h"
 #include "tests/support/tls_fixture.h"
@@ -380,6 +384,67 @@ reload(void *check)
     return 0;
 }
 
+/* Whether two further turns find nothing, after which the files are only watched. */
+static bool
+settles(struct skein_tls *tls)
+{
+    int first = tls_reload_changes(tls, NULL), second = tls_reload_changes(tls, NULL);
+    return first == 0 && second == 0;
+}
+
+static uint64_t
+file_op_count(void)
+{
+    const uint64_t *counts = skein_shard_current()->stats.ops;
+    return counts[BACKEND_STAT] + counts[BACKEND_OPEN];
+}
+
+static int
+many_files(void *check)
+{
+    char folder[] = "/tmp/skein-tls-XXXXXX", paths[4][64];
+    const char *names[] = {"server.pem", "server.key", "client.pem", "client.key"};
+    CHECK(check, mkdtemp(folder) != NULL);
+    tls_fixture_write(&fixture, folder);
+    for (size_t i = 0; i < 4; i++)
+        snprintf(paths[i], sizeof(paths[i]), "%s/%s", folder, names[i]);
+    struct skein_tls_certificate sites[20];
+    for (size_t i = 0; i < BASE_COUNT_OF(sites); i++)
+        sites[i] = (struct skein_tls_certificate){.chain_file = paths[0], .key_file = paths[1]};
+    struct skein_tls_options options = {
+        .certificate = {.chain_file = paths[2], .key_file = paths[3]},
+        .sni_certificates = sites,
+        .sni_certificate_count = BASE_COUNT_OF(sites)};
+    struct skein_tls *tls;
+    if (!CHECK(check, skein_tls_open_why(&tls, &options, NULL) == 0))
+        return 0;
+    struct path_watch *probe = path_watch_open((const char *[]){paths[0]}, 1);
+    CHECK(check, settles(tls));
+    uint64_t before = file_op_count();
+    /* Another program's mount makes the watch fire, and a system may allow no watch at all. */
+    CHECK(check,
+          settles(tls) && (file_op_count() == before || !probe || path_watch_has_fired(probe)));
+    path_watch_close(probe);
+    tls_expect_changes(tls);
+    CHECK(check, tls_reload_changes(tls, NULL) == 0 && file_op_count() > before);
+
+    /* Half a renewal is reported at each turn, and the whole of it is in use at the next. */
+    tls_fixture_write_file(folder, "client.pem", fixture.server.pem);
+    for (int i = 0; i < 3; i++)
+        CHECK(check, tls_reload_changes(tls, NULL) == -SKEIN_EINVALID);
+    tls_fixture_write_file(folder, "client.key", fixture.server.key_pem);
+    CHECK(check, tls_reload_changes(tls, NULL) == 1 && settles(tls));
+
+    CHECK(check, unlink(paths[2]) == 0);
+    for (int i = 0; i < 3; i++)
+        CHECK(check, tls_reload_changes(tls, NULL) == -ENOENT);
+    tls_fixture_write(&fixture, folder);
+    CHECK(check, tls_reload_changes(tls, NULL) == 1 && settles(tls));
+    skein_tls_close(tls);
+    CHECK(check, skein_file_remove_tree(folder) == 0);
+    return 0;
+}
+
 static int
 configuration(void *check)
 {
@@ -433,7 +498,8 @@ configuration(void *check)
 
 static int (*cases[])(void *) = {bad_certificates, names,  first_certificate_for_a_name,
                                  chains_and_pins,  mutual, protocols,
-                                 raw_keys,         reload, configuration};
+                                 raw_keys,         reload, many_files,
+                                 configuration};
 
 static void
 every_case(void **state)

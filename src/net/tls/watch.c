@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/units.h"
+#include "net/tls/changes.h"
 #include "obs/log.h"
 #include "skein/error.h"
 #include "skein/metrics.h"
@@ -103,7 +104,7 @@ tls_watch_turn(struct tls_watch *watch)
 {
     struct skein_tls_error error;
     char failure[TLS_WATCH_TEXT_BYTES] = "";
-    int rc = skein_tls_reload(watch->tls, &error);
+    int rc = tls_reload_changes(watch->tls, &error);
     if (rc == -SKEIN_ECANCELED)
         return false;
     if (rc < 0)
