@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/surplus.h"
 #include "core/owner.h"
+#include "http/memory.h"
 
 #define BLOCK_BYTES 4096
 
@@ -69,8 +70,8 @@ http_exchange_deinit(struct skein_http_exchange *x)
     OBJECT_CLOSE(x);
 }
 
-static void *
-alloc_block(struct skein_http_exchange *x, size_t bytes)
+void *
+http_allocate_block(struct skein_http_exchange *x, size_t bytes)
 {
     /* A large request gets a block of its own, and the current block stays in use. */
     bool own = bytes > BLOCK_BYTES / 2;
@@ -92,24 +93,12 @@ alloc_block(struct skein_http_exchange *x, size_t bytes)
     return block->data;
 }
 
-static inline void *
-allocate(struct skein_http_exchange *x, size_t bytes)
-{
-    if (bytes > SIZE_MAX / 2)
-        return NULL;
-    bytes = (bytes + 15) & ~(size_t)15;
-    if (bytes > (size_t)(x->free_end - x->free_begin))
-        return alloc_block(x, bytes);
-    x->free_begin += bytes;
-    return x->free_begin - bytes;
-}
-
 void *
 skein_http_alloc(struct skein_http_exchange *x, size_t bytes)
 {
     OBJECT_CHECK(x);
     OWNER_CHECK(x->shard);
-    return allocate(x, bytes);
+    return http_allocate(x, bytes);
 }
 
 size_t
@@ -124,7 +113,7 @@ http_held_bytes(const struct skein_http_exchange *x)
 char *
 http_copy(struct skein_http_exchange *x, const void *data, size_t count)
 {
-    char *copy = allocate(x, count + 1);
+    char *copy = http_allocate(x, count + 1);
     if (copy) {
         mem_copy(copy, data, count);
         copy[count] = '\0';

@@ -2,7 +2,7 @@
 /* Headers and trailers. */
 #include "core/failure.h"
 #include "core/owner.h"
-#include "http/exchange.h"
+#include "http/memory.h"
 
 int
 http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
@@ -10,7 +10,7 @@ http_fields_add(struct skein_http_exchange *x, struct http_fields *fields, const
 {
     if (fields->count == fields->capacity) {
         uint32_t capacity = fields->capacity ? 2 * fields->capacity : 8;
-        struct skein_http_field *at = skein_http_alloc(x, capacity * sizeof(at[0]));
+        struct skein_http_field *at = http_allocate(x, capacity * sizeof(at[0]));
         if (!at)
             return -SKEIN_ENOMEM;
         if (fields->count > 0)
@@ -132,7 +132,7 @@ static int
 store(struct skein_http_exchange *x, struct http_fields *fields, const char *name,
       size_t name_bytes, const char *value, size_t value_bytes)
 {
-    char *copy = skein_http_alloc(x, name_bytes + value_bytes + 2);
+    char *copy = http_allocate(x, name_bytes + value_bytes + 2);
     if (!copy)
         return refuse(x, -SKEIN_ENOMEM);
     char *value_copy = copy + name_bytes + 1;

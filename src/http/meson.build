@@ -30,7 +30,7 @@ http_args = libraries_only ? ['-DWITHOUT_TELEMETRY'] : []
 if have_http2
   http_sources += files('h2/events.c', 'h2/keepalive.c', 'h2/ping.c', 'h2/session.c', 'h2/stream.c',
     'h2/validate.c',
-                        'h2/window.c', 'h2/flood.c', 'h2/stalls.c')
+                        'h2/window.c', 'h2/field.c', 'h2/flood.c', 'h2/stalls.c')
 else
   http_sources += files('h2/off.c')
 endif

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "base/text/hex.h"
+#include "http/scan.h"
 
 const char http_token_chars[256] = {
     ['!'] = '!', ['#'] = '#', ['$'] = '$', ['%'] = '%', ['&'] = '&', ['\''] = '\'', ['*'] = '*',
@@ -30,23 +31,29 @@ http_token_bytes(const char *text)
     return text[count] ? 0 : count;
 }
 
+static bool
+ends_value(uint8_t c)
+{
+    return (c < 0x20 && c != '\t') || c == 0x7f;
+}
+
 size_t
 http_value_span(const char *data, size_t count)
 {
-    const uint64_t ones = UINT64_MAX / 255, highs = ones * 0x80;
     size_t at = 0;
-    /* Skip eight bytes at a time while none is below 0x20 or equal to 0x7f. */
-    for (; at + 8 <= count; at += 8) {
-        uint64_t word;
-        memcpy(&word, data + at, 8);
-        if (((word - ones * 0x20) | ((word ^ ones * 0x7f) - ones)) & ~word & highs)
-            break;
+#if HAVE_LANES
+    for (; at + sizeof(lanes) <= count; at += sizeof(lanes)) {
+        lanes text = lanes_load(data + at);
+        uint64_t found =
+            lanes_found((http_mark_between(text, 0, 0x1f) & (text != '\t')) | (text == 0x7f));
+        if (found)
+            return at + (size_t)lanes_first(found);
     }
-    for (; at < count; at++) {
-        uint8_t c = (uint8_t)data[at];
-        if ((c < 0x20 && c != '\t') || c == 0x7f)
-            break;
-    }
+#endif
+    if (http_is_usual(data + at, count - at, HTTP_USUAL_VALUE))
+        return count;
+    while (at < count && !ends_value((uint8_t)data[at]))
+        at++;
     return at;
 }
 
@@ -60,7 +67,7 @@ const char *
 http_skip_prefix(const char *text, const char *prefix)
 {
     for (; *prefix; text++, prefix++)
-        if (lower(*text) != lower(*prefix))
+        if (*text != *prefix && lower(*text) != lower(*prefix))
             return NULL;
     return text;
 }
@@ -214,6 +221,8 @@ http_parse_date(const char *text, uint64_t *out_seconds)
 bool
 http_is_authority(const char *text)
 {
+    if (http_is_usual(text, strlen(text), HTTP_USUAL_AUTHORITY))
+        return true;
     for (; *text; text++) {
         char c = *text;
         bool usual = (c >= '0' && c <= ':') || (lower(c) >= 'a' && lower(c) <= 'z') || c == '.';

@@ -1,5 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Goal: an exchange behaves alike in both versions, over every transport and in the simulator. */
+#include "http/scan.h"
+#include "http/text.h"
 #include "tests/http/fixture.h"
 
 #define LARGE_BYTES (1 << 20)
@@ -516,10 +518,34 @@ handlers_of_a_burst_are_independent(void)
     WAIT_UNTIL(rig.result == BURST_COUNT / 4);
 }
 
+/* Each byte at each position of each length, between neighbours that must not be read. */
+static void
+scans_agree_with_the_grammar(void)
+{
+    for (size_t count = 1; count <= 50; count++) {
+        for (size_t at = 0; at < count * 256; at++) {
+            char padded[52] = "", *text = memset(padded + 1, 'a', count);
+            uint8_t c = (uint8_t)at;
+            text[at / 256] = (char)c;
+            bool is_name = (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-';
+            bool is_printable = c >= ' ' && c <= '~';
+            bool is_value = is_printable || c == '\t' || c >= 0x80;
+            REQUIRE(http_value_span(text, count) == (is_value ? count : at / 256));
+            REQUIRE(http_is_usual(text, count, HTTP_USUAL_NAME) == (HAVE_LANES && is_name));
+            REQUIRE(http_is_usual(text, count, HTTP_USUAL_VALUE) == (HAVE_LANES && is_printable));
+            REQUIRE(http_is_usual(text, count, HTTP_USUAL_PATH) ==
+                    (HAVE_LANES && is_printable && c != ' '));
+            REQUIRE(http_is_usual(text, count, HTTP_USUAL_AUTHORITY) ==
+                    (HAVE_LANES && (is_name || c == '.' || c == ':')));
+        }
+    }
+}
+
 int
 main(int argc, char **argv)
 {
     static const struct rig_case cases[] = {
+        {"scans_agree_with_the_grammar", scans_agree_with_the_grammar, ON_KERNEL | ONLY_H1},
         {"simple", simple, ALL_TRANSPORTS},
         {"head_has_no_body", head_has_no_body, 0},
         {"duplex_with_trailers", duplex_with_trailers, ALL_TRANSPORTS},

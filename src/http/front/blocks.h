@@ -6,10 +6,11 @@
 
 /*
  * nghttp2 makes about ten small allocations for each request. A burst of requests overflows the few
- * blocks that malloc keeps at hand, so a server keeps the freed ones itself. Zeroed is empty.
+ * blocks that malloc keeps at hand, so a server keeps the freed ones itself, and its own streams
+ * with them. Zeroed is empty.
  */
 
-#define H2_BLOCK_CLASS_COUNT 32
+#define H2_BLOCK_CLASS_COUNT 40
 
 struct h2_blocks {
     struct h2_block *free[H2_BLOCK_CLASS_COUNT];

@@ -8,20 +8,9 @@
 #include "http/front/front.h"
 #include "skein/timer.h"
 
-/* Each field counts this much more toward the size of a header block (RFC 9113, section 6.5.2). */
-#define FIELD_OVERHEAD_BYTES 32
 #define FRAME_HEAD_BYTES 9
 /* The unread body of an answered request is dropped up to this size; then the stream is reset. */
 #define DISCARD_BYTES_MAX ((size_t)2 * H2_STREAM_WINDOW_BYTES)
-
-/* Caches the last stream, because every frame and header field looks up its stream. */
-static struct h2_stream *
-stream_of(struct h2_session *session, int32_t id)
-{
-    if (!session->found || session->found->id != id)
-        session->found = nghttp2_session_get_stream_user_data(session->ng, id);
-    return session->found;
-}
 
 static int
 on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
@@ -29,7 +18,7 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     struct h2_session *session = arg;
     int32_t id = frame->hd.stream_id;
     if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
-        struct h2_stream *stream = stream_of(arg, id);
+        struct h2_stream *stream = h2_find_stream(arg, id);
         if (stream) {
             stream->head_bytes = 0;
             stream->in_block = true;
@@ -56,78 +45,10 @@ on_begin_headers(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
     return nghttp2_session_set_stream_user_data(ng, id, stream);
 }
 
-static void
-reject_malformed(struct h2_stream *stream)
+static bool
+is_cookie(const struct skein_http_field *field)
 {
-    h2_stream_reset(stream, NGHTTP2_PROTOCOL_ERROR, -ECONNRESET);
-}
-
-/* Stores a request's pseudo-header. Its name has been validated, so one letter identifies it. */
-static void
-take_pseudo_header(struct h2_stream *stream, const char *name, const char *value)
-{
-    struct skein_http_exchange *x = &stream->x;
-    if (name[1] == 'm') {
-        x->method = value;
-        x->is_head = strcmp(value, "HEAD") == 0;
-    } else if (name[1] == 'p') {
-        x->target = value;
-    } else if (name[1] == 'a') {
-        x->authority = value;
-    }
-}
-
-static int
-take_field(struct h2_stream *stream, const char *name, size_t name_bytes, const char *value,
-           size_t value_bytes)
-{
-    struct skein_http_exchange *x = &stream->x;
-    if (name[0] == ':' && name[1] == 's') /* the scheme or the status */
-        return 0;
-    if (!(value = http_copy(x, value, value_bytes)))
-        return -SKEIN_ENOMEM;
-    if (name[0] == ':') {
-        take_pseudo_header(stream, name, value);
-        return 0;
-    }
-    if (!(name = http_copy(x, name, name_bytes)))
-        return -SKEIN_ENOMEM;
-    if (stream->head_received)
-        return http_fields_add(x, &x->in.trailers, name, value);
-    if (name_bytes == 14 && strcmp(name, "content-length") == 0)
-        (void)http_parse_length(value, &x->in.length);
-    else if (x->front && name_bytes == 6 && strcmp(name, "expect") == 0)
-        x->in.wants_continue = http_same(value, "100-continue");
-    else if (x->front && name_bytes == 4 && !x->authority[0] && strcmp(name, "host") == 0)
-        x->authority = value;
-    return http_fields_add(x, &x->in.headers, name, value);
-}
-
-static int
-on_header(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name, size_t name_bytes,
-          const uint8_t *value, size_t value_bytes, uint8_t flags, void *arg)
-{
-    struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
-    if (!stream)
-        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    stream->head_bytes += name_bytes + value_bytes + FIELD_OVERHEAD_BYTES;
-    if (stream->head_bytes / H2_DECODED_HEAD_FACTOR > session->limits.head_bytes_max) {
-        h2_note_refusal(session, "its headers are far larger than head_bytes_max");
-        h2_stream_reset(stream, NGHTTP2_ENHANCE_YOUR_CALM, -SKEIN_ETOOBIG);
-        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    }
-    if (!h2_validate_field(stream, (const char *)name, name_bytes, (const char *)value,
-                           value_bytes)) {
-        reject_malformed(stream);
-        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
-    }
-    if (stream->head_bytes > session->limits.head_bytes_max)
-        stream->refusal = -SKEIN_ETOOBIG;
-    if (stream->refusal == 0)
-        stream->refusal =
-            take_field(stream, (const char *)name, name_bytes, (const char *)value, value_bytes);
-    return 0;
+    return field->name[0] == 'c' && strcmp(field->name, "cookie") == 0;
 }
 
 /* A client may split Cookie into several fields (RFC 9113, section 8.2.3). */
@@ -135,20 +56,15 @@ static int
 join_cookies(struct skein_http_exchange *x)
 {
     struct http_fields *headers = &x->in.headers;
-    size_t bytes = 0, count = 0;
-    for (uint32_t i = 0; i < headers->count; i++) {
-        if (headers->at[i].name[0] == 'c' && strcmp(headers->at[i].name, "cookie") == 0) {
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < headers->count; i++)
+        if (is_cookie(&headers->at[i]))
             bytes += strlen(headers->at[i].value) + 2;
-            count++;
-        }
-    }
-    if (count < 2)
-        return 0;
     char *joined = skein_http_alloc(x, bytes), *at = joined;
     if (!joined)
         return -SKEIN_ENOMEM;
     for (uint32_t i = 0; i < headers->count; i++)
-        if (strcmp(headers->at[i].name, "cookie") == 0)
+        if (is_cookie(&headers->at[i]))
             at = stpcpy(at > joined ? stpcpy(at, "; ") : at, headers->at[i].value);
     http_fields_remove(headers, "cookie");
     return http_fields_add(x, headers, "cookie", joined);
@@ -161,7 +77,7 @@ on_headers_end(struct h2_stream *stream)
     stream->in_block = false;
     if (x->front && !stream->head_received) {
         stream->head_received = true;
-        if (stream->refusal == 0)
+        if (stream->refusal == 0 && stream->cookie_count > 1)
             stream->refusal = join_cookies(x);
         h2_stream_start(stream);
     } else if (stream->refusal != 0) {
@@ -223,14 +139,14 @@ on_frame(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         session->round_trip_ns = skein_coarse_now_ns() - session->opened_ns + 1;
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
-    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
+    struct h2_stream *stream = h2_find_stream(arg, frame->hd.stream_id);
     if (!stream)
         return 0;
     bool is_last = frame->hd.flags & NGHTTP2_FLAG_END_STREAM;
     bool is_valid = frame->hd.type == NGHTTP2_HEADERS ? h2_validate_block(stream, is_last)
                                                       : h2_validate_data(stream, 0);
     if (!is_valid || (is_last && !h2_validate_end(stream))) {
-        reject_malformed(stream);
+        h2_reject_malformed(stream);
         return 0;
     }
     if (frame->hd.type == NGHTTP2_HEADERS)
@@ -249,12 +165,12 @@ on_data(nghttp2_session *ng, uint8_t flags, int32_t id, const uint8_t *data, siz
         void *arg)
 {
     struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(arg, id);
+    struct h2_stream *stream = h2_find_stream(arg, id);
     nghttp2_session_consume_connection(ng, count);
     if (!stream || stream->failure != 0)
         return 0;
     if (!h2_validate_data(stream, count)) {
-        reject_malformed(stream);
+        h2_reject_malformed(stream);
         return 0;
     }
     if (stream->held) {
@@ -275,7 +191,7 @@ static int
 on_stream_close(nghttp2_session *ng, int32_t id, uint32_t code, void *arg)
 {
     struct h2_session *session = arg;
-    struct h2_stream *stream = stream_of(arg, id);
+    struct h2_stream *stream = h2_find_stream(arg, id);
     if (session->front)
         h2_flood_note_close(session, stream);
     if (!stream)
@@ -296,6 +212,7 @@ on_send_data(nghttp2_session *ng, nghttp2_frame *frame, const uint8_t *head, siz
 {
     struct h2_session *session = arg;
     struct h2_stream *stream = source->ptr;
+    session->found = stream;
     if (http_buffer_reserve(&session->output, session->budget, FRAME_HEAD_BYTES + count) < 0)
         return NGHTTP2_ERR_CALLBACK_FAILURE;
     http_buffer_put(&session->output, head, FRAME_HEAD_BYTES);
@@ -316,7 +233,7 @@ static int
 before_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
 {
     struct h2_stream *stream =
-        frame->hd.type == NGHTTP2_HEADERS ? stream_of(arg, frame->hd.stream_id) : NULL;
+        frame->hd.type == NGHTTP2_HEADERS ? h2_find_stream(arg, frame->hd.stream_id) : NULL;
     if (stream)
         stream->head_left = true;
     return 0;
@@ -341,8 +258,9 @@ on_frame_sent(nghttp2_session *ng, const nghttp2_frame *frame, void *arg)
         blame_oversized_field(arg);
     if (frame->hd.type != NGHTTP2_HEADERS && frame->hd.type != NGHTTP2_DATA)
         return 0;
-    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
-    if (stream && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+    bool is_last = frame->hd.flags & NGHTTP2_FLAG_END_STREAM;
+    struct h2_stream *stream = is_last ? h2_find_stream(arg, frame->hd.stream_id) : NULL;
+    if (stream)
         stream->out_sent = true;
     return 0;
 }
@@ -354,7 +272,7 @@ on_frame_not_sent(nghttp2_session *ng, const nghttp2_frame *frame, int error, vo
 {
     if (frame->hd.type != NGHTTP2_HEADERS || error != NGHTTP2_ERR_FRAME_SIZE_ERROR)
         return 0;
-    struct h2_stream *stream = stream_of(arg, frame->hd.stream_id);
+    struct h2_stream *stream = h2_find_stream(arg, frame->hd.stream_id);
     /* Replace the error, because nghttp2 reports such a request as refused, which would cause a
      * useless retry. */
     if (stream && frame->headers.cat == NGHTTP2_HCAT_REQUEST)
@@ -368,7 +286,7 @@ void
 h2_set_callbacks(nghttp2_session_callbacks *callbacks, bool is_client)
 {
     nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
-    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, h2_on_field);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);

@@ -2,6 +2,7 @@
 #ifndef HTTP_H2_SESSION_H
 #define HTTP_H2_SESSION_H
 
+#include <errno.h>
 #include <nghttp2/nghttp2.h>
 
 #include "http/h2/h2.h"
@@ -116,7 +117,7 @@ struct h2_session {
     bool released;
     struct skein_scope fibers;
     struct h2_runners runners;
-    struct h2_stream *found; /* the result of the last lookup in events.c, while it is open */
+    struct h2_stream *found; /* the result of the last h2_find_stream, while it is open */
     struct skein_waitq work;
     bool dirty;
     struct http_io reading;
@@ -139,6 +140,23 @@ struct h2_session {
     struct h2_stall_check stall_check;
 };
 
+/* The bits of h2_validation.seen. */
+enum {
+    H2_SEEN_METHOD = 1 << 0,
+    H2_SEEN_SCHEME = 1 << 1,
+    H2_SEEN_PATH = 1 << 2,
+    H2_SEEN_AUTHORITY = 1 << 3,
+    H2_SEEN_STATUS = 1 << 4,
+    H2_SEEN_HOST = 1 << 5,
+    H2_SEEN_LENGTH = 1 << 6,
+    H2_SEEN_REGULAR = 1 << 7, /* a field that is not a pseudo-header */
+    H2_SEEN_CONNECT = 1 << 8,
+    H2_SEEN_OPTIONS = 1 << 9,
+    H2_SEEN_WEB_SCHEME = 1 << 10, /* http or https */
+    H2_SEEN_ABSOLUTE_PATH = 1 << 11,
+    H2_SEEN_ASTERISK = 1 << 12,
+};
+
 /* What validate.c knows about the message that a stream receives. */
 struct h2_validation {
     unsigned seen; /* in the current header block */
@@ -158,17 +176,19 @@ struct h2_stream {
     bool out_in_memory; /* `out` lies in `memory` and is not to be freed */
     int refusal;        /* why a header block was not stored */
     int failure;
-    int status; /* the status in the header block that a client is receiving */
+    int status;            /* the status in the header block that a client is receiving */
+    uint32_t cookie_count; /* the Cookie fields of a request's head */
     size_t head_bytes, discarded_bytes;
     uint64_t opened_ns, progress_ns, read_count;
     struct h2_window window;
     struct h2_validation validation;
     struct http_buffer in, out;
     struct skein_waitq readable, writable;
-    struct skein_waitq *listener;    /* of h2_wait_input; it is woken with `readable` */
-    struct skein_abort reset;        /* cancels the handler */
-    struct skein_timer *close_timer; /* set by h2_defer_cancel */
-    _Alignas(16) char memory[1280];
+    struct skein_waitq *listener;       /* of h2_wait_input; it is woken with `readable` */
+    struct skein_abort reset;           /* cancels the handler */
+    struct skein_timer *close_timer;    /* set by h2_defer_cancel */
+    struct skein_http_field fields[16]; /* a longer head has its own array */
+    _Alignas(16) char memory[1024];
 };
 
 /* ---- session.c ---- */
@@ -191,11 +211,15 @@ void h2_go_away(struct h2_session *session);
 /* h2_let_go - record that a held stream was released. This may free the session. */
 void h2_let_go(struct h2_session *session);
 
+/* ---- field.c ---- */
+
+/* h2_on_field - nghttp2's callback for a received field, whose name and value end in NUL. */
+int h2_on_field(nghttp2_session *ng, const nghttp2_frame *frame, const uint8_t *name,
+                size_t name_bytes, const uint8_t *value, size_t value_bytes, uint8_t flags,
+                void *arg);
+
 /* ---- validate.c: each call returns false if the message is malformed ---- */
 
-/* h2_validate_field - check a field, whose name and value end in NUL, and note a status. */
-bool h2_validate_field(struct h2_stream *stream, const char *name, size_t name_bytes,
-                       const char *value, size_t value_bytes);
 /* h2_validate_block - check a complete header block, before it sets `head_received`. */
 bool h2_validate_block(struct h2_stream *stream, bool ends_stream);
 bool h2_validate_data(struct h2_stream *stream, size_t count);
@@ -243,6 +267,15 @@ void h2_window_note_read(struct h2_stream *stream, size_t count);
 
 /* ---- events.c ---- */
 
+/* Caches the last stream, because every frame and header field looks up its stream. */
+static inline struct h2_stream *
+h2_find_stream(struct h2_session *session, int32_t id)
+{
+    if (!session->found || session->found->id != id)
+        session->found = nghttp2_session_get_stream_user_data(session->ng, id);
+    return session->found;
+}
+
 void h2_set_callbacks(nghttp2_session_callbacks *callbacks, bool is_client);
 
 /* ---- stream.c ---- */
@@ -260,6 +293,13 @@ struct h2_stream *h2_stream_open(struct h2_session *session);
 void h2_stream_start(struct h2_stream *stream);
 /* h2_stream_reset - send RST_STREAM and fail the stream's calls with @failure. */
 void h2_stream_reset(struct h2_stream *stream, uint32_t code, int failure);
+
+static inline void
+h2_reject_malformed(struct h2_stream *stream)
+{
+    h2_stream_reset(stream, NGHTTP2_PROTOCOL_ERROR, -ECONNRESET);
+}
+
 /* h2_stream_closed - call this when nghttp2 has closed the stream. It may free the stream. */
 void h2_stream_closed(struct h2_stream *stream, int failure);
 /* h2_stream_is_write - whether a handler has yet to answer a complete request that may write. */

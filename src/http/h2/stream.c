@@ -7,6 +7,7 @@
 #include "core/fiber/request.h"
 #include "http/h2/session.h"
 #include "http/front/front.h"
+#include "http/memory.h"
 #include "skein/memory.h"
 #include "skein/timer.h"
 
@@ -36,7 +37,10 @@ free_if_unused(struct h2_stream *stream)
         http_buffer_deinit(&stream->out, budget);
     http_exchange_deinit(&stream->x);
     skein_budget_give(budget, sizeof(*stream));
-    skein_free(stream);
+    if (stream->x.front)
+        h2_block_free(stream, &stream->x.front->h2_blocks);
+    else
+        skein_free(stream);
 }
 
 static void
@@ -161,6 +165,14 @@ own_field(const char *name, const char *value)
     return nv;
 }
 
+/* The value, too, is not copied, so it must outlast the connection. */
+static nghttp2_nv
+lasting_field(const char *name, const char *value, size_t value_bytes)
+{
+    return (nghttp2_nv){(uint8_t *)(uintptr_t)name, (uint8_t *)(uintptr_t)value, strlen(name),
+                        value_bytes, NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE};
+}
+
 static void
 send_continue(struct h2_stream *stream)
 {
@@ -254,8 +266,14 @@ static size_t
 put_fields(nghttp2_nv *nvs, size_t count, const struct http_fields *fields)
 {
     for (uint32_t i = 0; i < fields->count; i++) {
-        nvs[count] = field(fields->at[i].name, fields->at[i].value);
-        count += !is_connection_specific(&nvs[count]);
+        nghttp2_nv *nv = &nvs[count];
+        *nv = field(fields->at[i].name, fields->at[i].value);
+        /* Nearly every message has this field, whose name nghttp2 would convert byte by byte. */
+        if (nv->namelen == 12 && memcmp(nv->name, "Content-Type", 12) == 0) {
+            nv->name = (uint8_t *)(uintptr_t) "content-type";
+            nv->flags = NGHTTP2_NV_FLAG_NO_COPY_NAME;
+        }
+        count += !is_connection_specific(nv);
     }
     return count;
 }
@@ -327,10 +345,14 @@ submit_head(struct h2_stream *stream)
     char status[4] = "", length[HTTP_NUMBER_BYTES_MAX + 1];
     size_t count = 0;
     if (x->front) {
-        http_format_number(status, (uint64_t)x->status);
-        nvs[count++] = own_field(":status", status);
+        if (x->status == 200) {
+            nvs[count++] = lasting_field(":status", "200", 3);
+        } else {
+            http_format_number(status, (uint64_t)x->status);
+            nvs[count++] = own_field(":status", status);
+        }
         if (!x->out.has_date)
-            nvs[count++] = own_field("date", http_front_date(x->front));
+            nvs[count++] = lasting_field("date", http_front_date(x->front), HTTP_DATE_BYTES);
     } else {
         nvs[count++] = field(":method", x->method);
         nvs[count++] = field(":scheme", x->secure ? "https" : "http");
@@ -370,7 +392,7 @@ queue_body(struct h2_stream *stream, const void *data, size_t count, bool last)
     struct skein_http_exchange *x = &stream->x;
     if (last && count > 0 && !stream->out.data &&
         count <= (size_t)(x->free_end - x->free_begin) / 2) {
-        stream->out = (struct http_buffer){.data = skein_http_alloc(x, count), .capacity = count};
+        stream->out = (struct http_buffer){.data = http_allocate(x, count), .capacity = count};
         stream->out_in_memory = true;
     }
     return http_buffer_append(&stream->out, x->budget, data, count);
@@ -493,18 +515,21 @@ h2_stream_open(struct h2_session *session)
 {
     if (skein_budget_take(session->budget, sizeof(struct h2_stream)) < 0)
         return NULL;
-    /* Allocate from the shard's heap, because malloc would consolidate its free lists for an object
-     * this large. */
-    struct h2_stream *stream = skein_alloc(sizeof(*stream));
+    /* A server recycles its streams like nghttp2's own. A client uses the shard's heap, because
+     * malloc would consolidate its free lists for an object this large. */
+    struct h2_stream *stream = session->front
+                                   ? h2_block_alloc(sizeof(*stream), &session->front->h2_blocks)
+                                   : skein_alloc(sizeof(*stream));
     if (!stream) {
         skein_budget_give(session->budget, sizeof(*stream));
         return NULL;
     }
     memset(&stream->session, 0,
-           offsetof(struct h2_stream, memory) - offsetof(struct h2_stream, session));
+           offsetof(struct h2_stream, fields) - offsetof(struct h2_stream, session));
     http_exchange_init(&stream->x, &stream_ops, session->budget, stream->memory,
                        sizeof(stream->memory));
     stream->x.version = 20;
+    stream->x.in.headers = (struct http_fields){stream->fields, 0, BASE_COUNT_OF(stream->fields)};
     if (session->front)
         http_front_adopt(session->conn, &stream->x);
     stream->session = session;
