@@ -9,6 +9,7 @@
 #include "core/io/file.h"
 #include "core/io/splice.h"
 #include "net/progress.h"
+#include "net/stream/bulk.h"
 
 /* A deadline that never comes, but unlike SKEIN_NEVER gives a wait a timer. The calls below use it,
  * because fiber_expire can only interrupt a wait that has a timer. */
@@ -34,7 +35,7 @@ http_io_writev(struct http_io *io, struct skein_stream *stream, struct iovec *io
     struct skein_deadline deadline;
     skein_deadline_push(&deadline, DISTANT_NS);
     io->fiber = skein_fiber_self();
-    int rc = skein_stream_writev(stream, iov, iov_count, deadline_ns);
+    int rc = stream_writev_fresh(stream, iov, iov_count, deadline_ns);
     io->fiber = NULL;
     skein_deadline_pop(&deadline);
     return rc;

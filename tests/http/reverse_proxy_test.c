@@ -2,7 +2,9 @@
 /* Goal: a reverse proxy passes messages on whole and while they arrive, blames the side that has
  * failed, and lets no client forge what the backend learns about it. */
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "base/prng.h"
 #include "core/trace/trace.h"
 #include "skein/http_proxy.h"
 #include "skein/websocket.h"
@@ -57,6 +59,32 @@ echo_websocket(struct skein_http_exchange *x)
     return 0;
 }
 
+/* No two nearby parts of it are alike, so bytes out of order would show. */
+static const char *
+numbered_text(size_t bytes)
+{
+    static char text[200016];
+    for (size_t at = text[0] ? sizeof(text) : 0; at + 8 < sizeof(text); at += 8)
+        snprintf(text + at, 9, "%07zu,", at % 1000000);
+    return text + strlen(text) - bytes;
+}
+
+/* Sends a body of a known length in two parts, or only the first. */
+static int
+send_in_parts(struct skein_http_exchange *x)
+{
+    size_t bytes = strtoul(skein_http_query(x, "bytes"), NULL, 10);
+    size_t first_bytes = strtoul(skein_http_query(x, "first"), NULL, 10);
+    const char *text = numbered_text(bytes);
+    skein_http_set_header(x, "Content-Length", skein_http_query(x, "bytes"));
+    int rc = skein_http_write(x, text, first_bytes, soon());
+    if (rc == 0 && first_bytes < bytes)
+        rc = skein_sleep(skein_deadline_in(MS_NS));
+    if (skein_http_query(x, "cut"))
+        return -EIO;
+    return rc < 0 ? rc : skein_http_end(x, text + first_bytes, bytes - first_bytes, soon());
+}
+
 static int
 serve_backend(struct skein_http_exchange *x, void *arg)
 {
@@ -71,6 +99,8 @@ serve_backend(struct skein_http_exchange *x, void *arg)
         EXPECT(skein_http_body(x, &body, NULL, SKEIN_NEVER) == 0);
         EXPECT(skein_sleep(skein_deadline_in(100 * SECOND_NS)) == 0);
     }
+    if (skein_http_query(x, "bytes"))
+        return send_in_parts(x);
     if (skein_http_query(x, "h"))
         return show_header(x);
     if (skein_http_query(x, "stream"))
@@ -398,6 +428,48 @@ open_websocket(void)
 }
 
 static void
+fetch_drawn_sizes(void *seed)
+{
+    static const size_t edges[] = {100, 8192, 16384, 32768, 65536, 190000};
+    struct prng prng;
+    prng_init(&prng, *(const uint64_t *)seed);
+    for (int i = 0; i < 25; i++) {
+        char target[96], url[sizeof(rig.url)];
+        const char *body;
+        size_t bytes = edges[prng_below(&prng, BASE_COUNT_OF(edges))];
+        bytes = bytes - prng_below(&prng, prng_chance(&prng, 1, 2) ? 3 : bytes / 2) + 1;
+        size_t first_bytes = prng_chance(&prng, 1, 2) ? bytes : prng_below(&prng, bytes);
+        bool is_cut = first_bytes < bytes && prng_chance(&prng, 1, 4);
+        snprintf(target, sizeof(target), "/api/a?bytes=%zu&first=%zu%s", bytes, first_bytes,
+                 is_cut ? "&cut" : "");
+        /* The call suspends, and the other fibers then overwrite rig.url. */
+        memcpy(url, rig_url(target), sizeof(url));
+        struct skein_http_exchange *x = NULL;
+        int rc = skein_http_fetch(rig.client, &(struct skein_http_request){"GET", url}, &x, soon());
+        rc = rc < 0 ? rc : skein_http_body(x, &body, NULL, soon());
+        if (is_cut)
+            EXPECT(rc < 0 || skein_http_status(x) == 502);
+        else
+            EXPECT(rc == 0 && strcmp(body, numbered_text(bytes)) == 0);
+        skein_http_close(x);
+    }
+    rig.done_count++;
+}
+
+/* The connections change between reading ahead and receiving directly, and the buffers between
+ * their sizes. */
+static void
+bodies_of_many_sizes(void)
+{
+    static uint64_t seeds[] = {1, 2, 3};
+    start("", (struct skein_http_proxy_options){0});
+    for (size_t i = 0; i < BASE_COUNT_OF(seeds); i++)
+        rig_spawn(fetch_drawn_sizes, &seeds[i]);
+    WAIT_UNTIL(rig.done_count == BASE_COUNT_OF(seeds));
+    stop();
+}
+
+static void
 stop_proxy(void *arg)
 {
     skein_http_server_stop(rig.server, SKEIN_NEVER);
@@ -443,6 +515,7 @@ main(int argc, char **argv)
         {"trusted_proxy", trusted_proxy, 0},
         {"one_traceparent", one_traceparent, 0},
         {"streams", streams, ALL_TRANSPORTS},
+        {"bodies_of_many_sizes", bodies_of_many_sizes, ALL_TRANSPORTS | ONLY_H1},
         {"trailers_beside_a_length", trailers_beside_a_length, ALL_TRANSPORTS},
         {"failures", failures, IN_SIMULATOR},
         {"refused_request_is_sent_again", refused_request_is_sent_again, IN_SIMULATOR | ONLY_H2},

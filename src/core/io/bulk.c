@@ -2,6 +2,7 @@
 #include "core/io/bulk.h"
 
 #include "base/amount.h"
+#include "core/backend/bulk.h"
 #include "core/backend/socket/socket_low_water.h"
 #include "core/io/await.h"
 #include "skein/error.h"
@@ -22,6 +23,18 @@ socket_send_now(int handle, struct iovec *iov, int iov_count)
     op.iov = iov;
     op.iov_count = iov_count;
     return op_try_now(&op) ? (ssize_t)op.result : 0;
+}
+
+ssize_t
+socket_recv_now(int handle, void *data, size_t count)
+{
+    struct iovec iov = {data, count};
+    struct backend_op op;
+    backend_op_init(&op, BACKEND_RECV, handle);
+    op.flags = BACKEND_REST_OF_BULK;
+    op.iov = &iov;
+    op.iov_count = 1;
+    return op_try_now(&op) ? (ssize_t)op.result : -SKEIN_EAGAIN;
 }
 
 /* It ignores cancellation, because a mark that stayed high would hide the next short message. */

@@ -14,6 +14,12 @@
 ssize_t socket_send_now(int handle, struct iovec *iov, int iov_count) SKEIN_MUST_CHECK;
 
 /*
+ * socket_recv_now - take the rest of a long message, as far as it has arrived. It never suspends.
+ * **Returns** like skein_socket_recv; -SKEIN_EAGAIN if the caller must receive in the ordinary way.
+ */
+ssize_t socket_recv_now(int handle, void *data, size_t count) SKEIN_MUST_CHECK;
+
+/*
  * socket_recv_owed - receive from a peer that has announced at least @owed_bytes more, without
  * waking the shard for each packet. If the bytes come slowly, those that have arrived are returned
  * after SOCKET_OWED_WAIT_NS. Until it returns, the caller cannot know whether the peer is silent.

@@ -118,6 +118,8 @@ void h1_reset_at_close(struct h1_exchange *h1, bool reset);
  * after the head if that is still due. @x may have any version. Returns how many it has sent; 0 if
  * the caller must read and write them; an error of skein_http_write. */
 int64_t h1_send_file(struct skein_http_exchange *x, int handle, uint64_t offset, uint64_t bytes);
+/* h1_suits_splice - whether the connections and the length of @from's response allow splicing. */
+bool h1_suits_splice(struct skein_http_exchange *to, struct skein_http_exchange *from);
 /* h1_may_splice - whether the next part of the response that the client's exchange @from reads can
  * go to the server's exchange @to within the kernel. Either may have any version. */
 bool h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from);

@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "http/h1/h1.h"
+#include "net/stream/bulk.h"
 
 #define LARGE_BYTES_MIN 16384
 /* A read gets at least this much room, unless a head is close to its limit. */
@@ -189,12 +190,31 @@ take(struct h1_conn *conn, void *data, size_t count, uint64_t deadline_ns)
     return (ssize_t)count;
 }
 
+/* Adds what waits in the socket to the buffered start of a long body, so that the caller can pass
+ * both on in one write. Returns the number of bytes, and keeps a failure for the next read. */
+static size_t
+take_arrived(struct h1_exchange *h1, void *data, size_t count)
+{
+    struct h1_conn *conn = h1->conn;
+    int handle = socket_stream_plain_handle(conn->stream);
+    if (handle < 0 || !conn->filled)
+        return 0;
+    ssize_t n = socket_recv_now(handle, data, count);
+    if (n < 0 && n != -SKEIN_EAGAIN)
+        h1->read_failure = (int)n;
+    return n > 0 ? (size_t)n : 0;
+}
+
 static ssize_t
 take_counted(struct h1_exchange *h1, void *data, size_t count, uint64_t deadline_ns)
 {
-    ssize_t n = take(h1->conn, data, http_min(count, h1->chunks.left), deadline_ns);
+    bool is_buffered = h1->conn->begin < h1->conn->end;
+    count = http_min(count, h1->chunks.left);
+    ssize_t n = take(h1->conn, data, count, deadline_ns);
     if (n <= 0)
         return n < 0 ? n : -SKEIN_EEOF;
+    if (is_buffered && (size_t)n < count && count >= STREAM_BULK_BYTES_MIN)
+        n += (ssize_t)take_arrived(h1, (char *)data + n, count - (size_t)n);
     h1->chunks.left -= (uint64_t)n;
     if (h1->body == H1_BODY_LENGTH && h1->chunks.left == 0)
         h1->body = H1_BODY_DONE;

@@ -101,9 +101,15 @@ h1_send_file(struct skein_http_exchange *x, int handle, uint64_t offset, uint64_
 }
 
 bool
+h1_suits_splice(struct skein_http_exchange *to, struct skein_http_exchange *from)
+{
+    return from->in.length >= BODY_BYTES_MIN && is_plain_socket(from) && is_plain_socket(to);
+}
+
+bool
 h1_may_splice(struct skein_http_exchange *to, struct skein_http_exchange *from)
 {
-    if (from->in.length < BODY_BYTES_MIN || !is_plain_socket(from) || !is_plain_socket(to))
+    if (!h1_suits_splice(to, from))
         return false;
     const struct h1_exchange *source = h1_of(from);
     bool is_source_bare = source->body == H1_BODY_LENGTH && !from->in.coding &&

@@ -10,9 +10,11 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "base/surplus.h"
 #include "core/owner.h"
 #include "http/blame.h"
 #include "http/client/client.h"
+#include "http/front/front.h"
 #include "http/h1/h1.h"
 #include "http/proxy/proxy.h"
 #include "http/trace.h"
@@ -375,13 +377,27 @@ copy_body(struct pass *pass, struct piece piece, ssize_t n, uint64_t wait_ns)
     return skein_http_end(x, piece.data, n > 0 ? (size_t)n : 0, SKEIN_NEVER);
 }
 
+/* A body of a known length gets a larger buffer while memory is plentiful, because each write to
+ * the client costs about as much as copying 30 kB. */
+static size_t
+choose_piece_bytes(const struct pass *pass, bool has_events)
+{
+    uint64_t length = pass->upstream->in.length;
+    if (has_events)
+        return http_min(EVENT_PIECE_BYTES, length);
+    if (length <= PROXY_PIECE_BYTES || length == HTTP_LENGTH_UNKNOWN ||
+        http_clients_lack_buffers(pass->x->front) || h1_suits_splice(pass->x, pass->upstream))
+        return http_min(PROXY_PIECE_BYTES, length);
+    /* The thread keeps blocks from this size on, so that their pages stay mapped. */
+    return length <= SURPLUS_BLOCK_BYTES_MIN ? SURPLUS_BLOCK_BYTES_MIN : HTTP_PIECE_BYTES;
+}
+
 static int
 copy_response(struct pass *pass)
 {
     struct skein_http_exchange *x = pass->x, *upstream = pass->upstream;
     bool has_events = skein_http_header_has(upstream, "content-type", "text/event-stream");
-    size_t piece_bytes =
-        http_min(has_events ? EVENT_PIECE_BYTES : PROXY_PIECE_BYTES, upstream->in.length);
+    size_t piece_bytes = choose_piece_bytes(pass, has_events);
     /* Fall back to the stack if the budget is used up, because the backend has already acted. */
     char small[2048],
         *large = piece_bytes > sizeof(small) ? skein_http_alloc(x, piece_bytes) : NULL;

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "base/units.h"
 #include "net/progress.h"
+#include "net/stream/bulk.h"
 #include "net/tls/transport.h"
 #include "obs/log.h"
 #include "skein/fiber.h"
@@ -138,7 +139,8 @@ tls_stream_flush(struct tls_stream *s, uint64_t deadline_ns)
     struct tls_buffer sending = s->out;
     s->out = (struct tls_buffer){0};
     s->flushing = true;
-    int rc = skein_stream_write(s->transport, sending.data, sending.end, deadline_ns);
+    int rc = stream_writev_fresh(s->transport, &(struct iovec){sending.data, sending.end}, 1,
+                                 deadline_ns);
     s->flushing = false;
     if (!s->out.data && sending.capacity <= BUFFER_BYTES_MIN)
         s->out = (struct tls_buffer){.data = sending.data, .capacity = sending.capacity};

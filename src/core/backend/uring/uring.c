@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "core/backend/bulk.h"
 #include "core/fiber/fiber.h"
 #include "core/backend/descriptor.h"
 #include "core/backend/io_storage.h"
@@ -530,6 +531,9 @@ static bool
 on_try_now(struct skein_backend *backend, struct backend_op *op)
 {
     struct uring *uring = uring_of(backend);
+    /* It completes a receive that the limits have already let through. */
+    if (op->kind == BACKEND_RECV && (op->flags & BACKEND_REST_OF_BULK))
+        return stream_take_bulk(uring, op);
     if (uring->inline_count >= INLINE_COUNT_MAX || uring->inline_bytes >= INLINE_BYTES_MAX)
         return false;
     if (op->kind == BACKEND_RECV || op->kind == BACKEND_ACCEPT) {

@@ -280,6 +280,8 @@ bool stream_submit(struct uring *uring, struct backend_op *op);
 bool stream_has(struct uring *uring, const struct backend_op *op);
 int64_t stream_take(struct uring *uring, struct uring_stream *stream, struct backend_op *op);
 int64_t stream_take_of(struct uring *uring, struct backend_op *op);
+/* stream_take_bulk - try a receive with BACKEND_REST_OF_BULK. Returns whether it has a result. */
+bool stream_take_bulk(struct uring *uring, struct backend_op *op);
 /*
  * stream_on_completion - handle a completion of the stream's multishot request. stream_on_direct,
  * below, handles a finished direct op, and stream_on_close a finished close.

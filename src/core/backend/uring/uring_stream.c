@@ -442,6 +442,26 @@ stream_take_of(struct uring *uring, struct backend_op *op)
     return stream_take(uring, find(uring, op->handle), op);
 }
 
+bool
+stream_take_bulk(struct uring *uring, struct backend_op *op)
+{
+    struct uring_stream *stream = find(uring, op->handle);
+    if (!stream || stream->listens || stream->release || stream->direct ||
+        !list_is_empty(&stream->waiters))
+        return false;
+    stream->bulk = BULK_PATIENCE;
+    pump(uring, stream);
+    if (has_some(stream)) {
+        op->result = stream_take(uring, stream, op);
+        return true;
+    }
+    /* A request that is still in the kernel may hold earlier bytes. */
+    if (stream->state != STREAM_IDLE)
+        return false;
+    op->result = plain_recv_now(op);
+    return op->result != -EAGAIN;
+}
+
 /* Handles the last completion of a multishot request. */
 static void
 on_end(struct uring *uring, struct uring_stream *stream, int result)
