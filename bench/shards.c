@@ -8,7 +8,9 @@
  * Three pairs, each measured interleaved on processors 0 and 1:
  *   call      skein_call to another shard and back, both awake; beside two threads that pass a
  *             cache line there and back
- *   messages  one-way: made on shard 0, run on shard 1, freed on shard 0 again; a second
+ *   messages  one-way: made on shard 0, run on shard 1, freed on shard 0 again; a second, and in
+ *             the time of that cache line. A virtual machine's host moves its processors, which
+ *             changes that time fivefold, so each turn is divided by the one just before it.
  *   wake      skein_call to a shard that sleeps, from one that then sleeps; beside two threads that
  *             wake each other by a write to an eventfd. Before each round the first side waits
  *             until the other one is surely asleep; that is not counted.
@@ -339,24 +341,26 @@ main(int argc, char **argv)
     struct series call = {0};
     struct series line = {0};
     struct series message = {0};
+    struct series per_line = {0};
     struct series wake = {0};
     struct series event = {0};
     for (int i = 0; i < REPEATS; i++) {
-        series_add(&line, measure_bare(line_other, line_first, LINES / divisor));
         series_add(&call, measure_ours(call_main, CALLS / divisor, SKEIN_IDLE_POLL_ALWAYS));
+        series_add(&line, measure_bare(line_other, line_first, LINES / divisor));
         series_add(&message,
                    measure_ours(messages_main, MESSAGES / divisor, SKEIN_IDLE_POLL_ALWAYS));
+        series_add(&per_line, line.values[i] / message.values[i]);
         series_add(&event, measure_bare(event_other, event_first, WAKES / divisor));
         series_add(&wake, measure_ours(wake_main, WAKES / divisor, 0));
     }
     double idle = 100 * measure_ours(idle_main, 0, SKEIN_IDLE_POLL_AUTO) / (double)IDLE_NS;
-    struct series *all[] = {&call, &line, &message, &wake, &event};
+    struct series *all[] = {&call, &line, &message, &wake, &event, &per_line};
     for (size_t i = 0; i < BASE_COUNT_OF(all); i++)
         series_sort(all[i]);
     double rate = 1e3 / series_median(&message);
     if (json) {
-        static const char *const names[] = {"call_ns", "line_ns", "message_ns", "wake_ns",
-                                            "eventfd_ns"};
+        static const char *const names[] = {"call_ns", "line_ns",    "message_ns",
+                                            "wake_ns", "eventfd_ns", "messages_per_line"};
         printf("{");
         for (size_t i = 0; i < BASE_COUNT_OF(all); i++) {
             series_print_json(names[i], all[i]);
@@ -372,6 +376,8 @@ main(int argc, char **argv)
     print_pair("wake", &wake, &event, 1.2);
     printf("messages  %8.1f M/s (%.1f-%.1f); at least 20\n", rate,
            1e3 / message.values[message.count - 1], 1e3 / message.values[0]);
+    printf("          %8.1f in the time of a cache line (%.1f-%.1f)\n", series_median(&per_line),
+           per_line.values[0], per_line.values[per_line.count - 1]);
     printf("idle      %8.4f %% of a processor, of two shards together\n", idle);
     return 0;
 }

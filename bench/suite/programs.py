@@ -54,6 +54,9 @@ def runtime(session: Session) -> None:
     shards = report(session, "bench_shards", 1 if form.is_real else 500)[0]
     rows.append(["a call to another shard and back, to passing a cache line", number(shards["call_ratio"])])
     rows.append(["waking a shard, to waking a thread through an eventfd", number(shards["wake_ratio"])])
+    rows.append(["passing a cache line there and back, which depends on where the host runs the processors, ns",
+                 f"{number(shards['line_ns'])} ({number(shards['line_ns_min'])}-{number(shards['line_ns_max'])})"])
+    rows.append(["messages to another shard, in that time", number(shards["messages_per_line"])])
     rows.append(["messages to another shard, per second", number(shards["messages_per_second"])])
     cases = report(session, "echo", "--seconds", form.seconds / 5, "--repeats", form.long_repeats, "--idle", 0)[0]["cases"]
     cost = {(case["server"], case["connections"]): case["cpu_us"] for case in cases}
