@@ -59,8 +59,8 @@ kv_folders = {
   'server/turn': ['combine', 'conn_scatter', 'conn_scatter_reply', 'conn_turn', 'conn_turn_end',
     'conn_turn_repeat', 'conn_turn_submit', 'shortcut_gate', 'stamps', 'submit', 'turn_plan'],
   'server/txn': ['attempt', 'divide', 'execute', 'explain', 'forecast', 'forward',
-    'group', 'large', 'receipt', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request', 'units',
-    'watch'],
+    'group', 'large', 'mixed', 'receipt', 'remote', 'remote_emit', 'remote_keys', 'remote_pages', 'request',
+    'units', 'watch'],
 }
 if not have_redis # caller.c needs the client even if the library leaves it out
   kv_folders += {'../src/db/redis': ['call', 'commands', 'fan_out', 'link', 'node', 'open', 'reply',

@@ -80,7 +80,8 @@ def mixes(session: Session) -> None:
 def ordered_pipelines(session: Session) -> None:
     """Three nodes with one shard each have 8 partitions, and their clients send pipelines of 16 commands
     on 100,000 random keys with 256 bytes each. Those keep their order, as they do not with
-    `--unordered-pipelines`. A mixed pipeline alternates between SET and GET."""
+    `--unordered-pipelines`. A mixed pipeline alternates between SET and GET. The second table divides
+    its CPU time on all three nodes by that with `--unordered-pipelines`."""
     mixed = (*SET[:3], "{then}", *GET[:2], *SET[3:])
     rows = session.table("load", "per second", f"rate, to {LAST_RELEASE}", f"CPU per command, to {LAST_RELEASE}")
     with (partitioned(session, session.program("skein")) as ours,
@@ -96,6 +97,12 @@ def ordered_pipelines(session: Session) -> None:
                 rows.append([name, mean(commands), estimate(rates),
                              estimate(ratios(runs["ours"], runs["old"], "cpu_us"))])
                 session.target(f"{name} on 8 partitions, to {LAST_RELEASE}", rates, 0.9, 1)
+        with partitioned(session, session.program("skein"), flags=["--unordered-pipelines"]) as unordered:
+            orders = {"ordered": ours, "unordered": unordered.warm()}
+            runs = session.precise_turns(list(orders), lambda name: orders[name].load(*mixed, *shape(50, 8)))
+    costs = ratios(runs["ordered"], runs["unordered"], "cpu_us")
+    session.table("load", "CPU per command, to unordered").append(["mixed 50x16", estimate(costs)])
+    session.target("CPU of mixed ordered pipelines, to unordered ones", costs, 1, 0.8)
 
 
 def stream_sets(nodes: long_link.Cluster) -> Run:

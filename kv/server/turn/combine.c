@@ -365,7 +365,7 @@ open_combined(struct kv_server *server, struct kv_combiner *combiner, const stru
         combined->limits.reply_bytes_max = (is_bulk ? BULK_FACTOR : 1) * READ_REPLY_BYTES_MAX;
     }
     kv_batch_begin(&combined->batch, &combined->limits);
-    /* Only a coordinator that runs the commands can refuse long replies before the commit. */
+    /* The coordinator must refuse long replies before the commit. */
     if (is_mixed(combined))
         kv_shared_put_markers(&combined->batch, (struct kv_shared){.is_strict = true});
     combined->epoch = server->layout->epoch;

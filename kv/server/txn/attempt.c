@@ -555,9 +555,14 @@ check(struct kv_attempt *attempt, bool commits)
     buggify_pause("txn.before_validation");
     if (!commits)
         want_read_partitions(attempt);
-    int rc = ask(attempt);
+    skein_assert(commits || !attempt->mixed.places);
+    int rc = attempt->mixed.places ? kv_attempt_ask_mixed(attempt) : 0;
+    if (rc == 0)
+        rc = ask(attempt);
     if (rc == 0)
         rc = commits ? prepare(attempt) : txn_read(attempt->txn);
+    if (rc == 0 && attempt->mixed.places)
+        rc = kv_attempt_take_mixed(attempt);
     if (rc < 0)
         return rc;
     take_answers(attempt);
@@ -639,6 +644,7 @@ kv_attempt_finish(struct kv_attempt *attempt)
 static void
 close_sub_batches(struct kv_attempt *attempt)
 {
+    kv_attempt_drop_mixed(attempt);
     for (uint32_t i = 0; i < attempt->used_count; i++) {
         struct kv_sub_batch *sub = attempt->used[i];
         wire_writer_deinit(&sub->query);
@@ -738,7 +744,8 @@ kv_attempt_run(struct kv_attempt *attempt)
     attempt->has_guard = attempt->awaits_pruning = attempt->is_unconfirmed = false;
     attempt->has_peeked = attempt->advances_time = attempt->grows = false;
     attempt->valid_until_ms = UINT64_MAX;
-    bool is_divided = attempt->pieces || kv_attempt_is_divisible(attempt);
+    bool is_divided =
+        attempt->pieces || kv_attempt_is_divisible(attempt) || kv_attempt_plan_mixed(attempt);
     for (uint32_t i = 0; i < attempt->request_count; i++) {
         struct kv_txn_request *request = attempt->requests[i];
         request->reply.count = request->receipt.pieces.count = 0;

@@ -18,6 +18,7 @@
  *   forward.c   sends them to the one server where the groups form
  *   attempt.c   common to both paths: the partitions' sub-batches, the checks, and the commit
  *   divide.c    each partition executes its sub-batch of the commands
+ *   mixed.c     the same for a pipeline that also reads, which it does in the final LOCK
  *   execute.c   this node executes the commands, on the table of remote.c
  *   watch.c     the guards of WATCH
  *   units.c     the markers that tell the clients' commands apart in the writes
@@ -26,6 +27,27 @@
  *
  * Functions that suspend return as those of replica/txn/coordinator.h.
  */
+
+/* Where the commands of a mixed pipeline run (mixed.c). It is zeroed for any other attempt. */
+struct kv_mixed_plan {
+    uint8_t *places;       /* of each command, by the number of commands after it */
+    uint32_t left_count;   /* the commands after the one that is being divided */
+    uint64_t *added_bytes; /* for each partition, what the writes may add to its reads' replies */
+};
+
+/* The reads of a mixed pipeline that one partition answers in the final LOCK. */
+struct kv_lock_reads {
+    struct wire_writer places; /* a byte for each command of the partition */
+    size_t taken_count;        /* the commands whose replies have been merged */
+    struct wire_writer batch;
+    struct wire_writer checks; /* the queries for the next expiry among their keys */
+    struct kv_arg *keys;       /* those that `checks` still lacks, which are all in `db` */
+    uint32_t key_count;
+    size_t key_capacity;
+    uint8_t db;
+    struct bytes answer;  /* a reference to the LOCK's answer */
+    struct bytes replies; /* the unread part of it, as a view */
+};
 
 /* One partition's part of the attempt. Its batches are empty until they get a command. */
 struct kv_sub_batch {
@@ -52,6 +74,7 @@ struct kv_sub_batch {
     uint64_t origin;      /* and its origin */
     /* The commands of a divided attempt, and those of them that earlier requests have added. */
     uint32_t command_count, earlier_count;
+    struct kv_lock_reads reads;
 };
 
 struct kv_units {
@@ -117,6 +140,7 @@ struct kv_attempt {
     struct kv_units units; /* each run of the commands begins them anew */
     /* Set if another node has committed the request, so that only its replies are to be merged. */
     const struct kv_pieces *pieces;
+    struct kv_mixed_plan mixed;
 };
 
 /* What a partition says about the time of an answer (kv/machine/txn_commands.h). */
@@ -357,8 +381,30 @@ size_t kv_attempt_piece_bytes(const struct kv_attempt *attempt, size_t total_byt
 /* kv_attempt_store_writes - send ahead the writes that do not fit in the final LOCK. Suspends. */
 int kv_attempt_store_writes(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 
+/* ---- mixed.c ---- */
+
+/* kv_attempt_plan_mixed - whether a request that is not divisible as it is can be divided by
+ * running its reads in the final LOCK. If so, it fills in attempt->mixed, which the other functions
+ * need, until kv_attempt_drop_mixed. */
+bool kv_attempt_plan_mixed(struct kv_attempt *attempt);
+void kv_attempt_drop_mixed(struct kv_attempt *attempt);
+/* kv_attempt_place_mixed - add the current command, or its piece for @sub, to the LOCK's reads if
+ * it belongs there. Its keys must outlast the attempt. Returns whether the commit is to run it. */
+bool kv_attempt_place_mixed(struct kv_attempt *attempt, struct kv_sub_batch *sub,
+                            const struct kv_context *context, const struct kv_command *command,
+                            const struct kv_arg *argv, uint32_t argc);
+/* Call these before and after the final LOCK, ahead of its other queries. */
+int kv_attempt_ask_mixed(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+int kv_attempt_take_mixed(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
+/* kv_attempt_next_mixed_reply - like kv_attempt_next_reply, from the LOCK or from the commit. */
+struct bytes kv_attempt_next_mixed_reply(struct kv_sub_batch *sub);
+
 /* ---- divide.c and execute.c ---- */
 
+/* kv_attempt_divides_command - whether @command is for one partition, or can be divided among
+ * several. */
+bool kv_attempt_divides_command(const struct kv_attempt *attempt, const struct kv_command *command,
+                                const struct kv_arg *argv, uint32_t argc);
 bool kv_attempt_is_divisible(const struct kv_attempt *attempt);
 int kv_attempt_divide(struct kv_attempt *attempt) SKEIN_MUST_CHECK;
 int kv_attempt_execute(struct kv_attempt *attempt) SKEIN_MUST_CHECK;

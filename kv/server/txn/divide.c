@@ -2,8 +2,8 @@
 /*
  * Divided execution (kv/server/txn/attempt.h): each partition executes its sub-batch, and this node
  * merges the replies. No command needs a value from another partition, and each sub-batch keeps the
- * client's order. A batch that writes runs entirely in the commit, so it has no reads to validate.
- * The requests of a group follow each other in the same sub-batches.
+ * client's order. A batch that writes runs in the commit, or partly in the final LOCK (mixed.c), so
+ * it has no reads to validate. The requests of a group follow each other in the same sub-batches.
  */
 #include "base/mem.h"
 #include "base/sometimes.h"
@@ -52,6 +52,13 @@ is_divisible_command(const struct kv_layout *layout, const struct kv_command *co
 {
     return kv_routes_by_first_argument(command) || command->scatter != KV_SCATTER_REFUSED ||
            kv_layout_find(layout, kv_route(command, argv, argc));
+}
+
+bool
+kv_attempt_divides_command(const struct kv_attempt *attempt, const struct kv_command *command,
+                           const struct kv_arg *argv, uint32_t argc)
+{
+    return is_divisible_command(attempt->layout, command, argv, argc);
 }
 
 /* The commands of a sub-batch share the limit on its replies, so all of them must be brief. A
@@ -164,6 +171,9 @@ add_command(struct kv_attempt *attempt, struct kv_sub_batch *sub, struct kv_cont
     sub->command_count++;
     attempt->origin = attempt->request->origin;
     kv_attempt_want(attempt, sub, command, argv, argc);
+    if (attempt->mixed.places &&
+        !kv_attempt_place_mixed(attempt, sub, &context, command, argv, argc))
+        return;
     kv_batch_add_in(attempt->writes ? kv_attempt_writes_of(attempt, sub, &attempt->units.current)
                                     : kv_attempt_begin(attempt, &sub->query),
                     &context, argv, argc);
@@ -263,6 +273,7 @@ divide(struct division *division)
             continue;
         const struct kv_command *command = kv_data_command_find(argv[0]);
         const struct kv_part *part = part_for(attempt, command, argv, argc);
+        attempt->mixed.left_count = reader.left;
         if ((rc = spend_on_command(attempt, argv, argc, !part)) < 0)
             break;
         kv_attempt_enter_unit(attempt, &reader, part ? KV_UNIT_PLAIN : KV_UNIT_PART, command);
@@ -320,7 +331,7 @@ reserve_reply(struct kv_attempt *attempt)
 {
     size_t bytes = 0;
     for (uint32_t i = 0; i < attempt->used_count; i++)
-        bytes += attempt->used[i]->replies.count;
+        bytes += attempt->used[i]->replies.count + attempt->used[i]->reads.replies.count;
     return spare_reserve(&attempt->request->reply, bytes);
 }
 
@@ -328,7 +339,8 @@ reserve_reply(struct kv_attempt *attempt)
 static struct bytes
 take_reply(struct kv_sub_batch *sub, bool *out_is_lost)
 {
-    struct bytes reply = kv_attempt_next_reply(sub);
+    struct bytes reply =
+        sub->reads.places.count > 0 ? kv_attempt_next_mixed_reply(sub) : kv_attempt_next_reply(sub);
     if (reply.count > 0)
         return reply;
     *out_is_lost = true;

@@ -30,10 +30,11 @@ struct kv_txn_request {
     uint64_t spare_ns;              /* the time beyond the deadline that only its commit may use */
     const struct kv_txn_bulk *bulk; /* may be NULL */
     bool may_group;
-    bool was_forwarded; /* and has come back undone */
-    bool was_large;     /* in any attempt (large.c) */
-    bool is_served;     /* for another server, so `conn` has no client */
-    uint64_t view;      /* that a served request has named (forward.c); 0: none */
+    bool was_forwarded;  /* and has come back undone */
+    bool was_large;      /* in any attempt (large.c) */
+    bool has_long_reads; /* too long for a commit, so it is not divided (mixed.c) */
+    bool is_served;      /* for another server, so `conn` has no client */
+    uint64_t view;       /* that a served request has named (forward.c); 0: none */
     uint32_t forward_count;
     uint32_t
         stalled_count; /* of its groups that have ended at a silent partition or a stuck lock */
