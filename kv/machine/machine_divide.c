@@ -127,6 +127,7 @@ count_of(struct keyspace *keys, struct bytes row)
     struct keyspace_db *db = db_with(keys->dbs, space);
     if (!db)
         return NULL;
+    db->counted = db->counted_ms = 0; /* @row may outdate this cache */
     return is_of(row, ROW_KEY) ? &db->key_count : &db->expiring_count;
 }
 

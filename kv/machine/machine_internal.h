@@ -38,6 +38,9 @@ struct machine {
     struct kv_watcher *watcher; /* may be NULL */
     struct kv_promise promise;
     struct kv_pending_writes pending; /* the unapplied writes that a leader has classified */
+    /* The list that was just prepared, if that has shown all its commands to be quick; or NULL.
+     * The estimate of their duration, which follows, then need not decode them again. */
+    const struct bytes *quick_batches;
     bool closes_slowly;
     bool intercepts;             /* this is the fork, and the batch has scripts or needs a trial */
     bool replaces;               /* this is the fork, and the batch has scripts to replace */

@@ -5,6 +5,7 @@
 #include "kv/machine/machine_internal.h"
 #include "kv/machine/noop.h"
 #include "kv/machine/txn_commands.h"
+#include "skein/error.h"
 
 /* The most keys that are passed to the table at once, and the most bytes of a key that are used. */
 #define PREFETCH_KEYS_MAX 64u
@@ -15,30 +16,37 @@
  * enough keys to overlap their cache misses, and the keys of a whole log entry of such batches
  * would not fit in the CPU cache. */
 #define LONG_BATCH_COMMANDS 8u
+/* A command with more arguments than this is not assumed to be quick. */
+#define QUICK_ARGC_MAX 64u
 
-static void
+/* Returns whether the command is quick whatever its keys hold (kv/machine/cost/long_work.h). */
+static inline __attribute__((always_inline)) bool
 visit_command(const struct keyspace *space, const struct kv_arg *argv, uint32_t argc,
               kv_machine_key_fn *visit, void *owner)
 {
     /* GET and SET need no lookup in the command table. No other three-letter command ends in T. */
     if (argc >= 2 && argv[0].count == 3 && (argv[0].data[2] | 0x20) == 't') {
         visit(owner, space, argv[1]);
-        return;
+        return argc <= QUICK_ARGC_MAX;
     }
     if (argc > 2 && argv[0].count == 1 && argv[0].data[0] == KV_INTERNAL_INSTALL) {
         visit(owner, space, argv[2]);
-        return;
+        return false;
     }
     const struct kv_command *command = kv_data_command_find(argv[0]);
     if (!command || !kv_command_arity_ok(command, argc))
-        return;
+        return true;
     struct kv_key_range keys = kv_command_keys(command, argv, argc);
     for (uint32_t n = 0, count = kv_key_count(keys); n < count; n++)
         visit(owner, space, argv[kv_key_at(keys, n)]);
+    return (command->reach == KV_REACH_FEW || command->reach == KV_REACH_EDIT) &&
+           argc <= QUICK_ARGC_MAX && command->special != KV_SPECIAL_EFFECTS &&
+           command->special != KV_SPECIAL_WEIGH && command->special != KV_SPECIAL_INSTALL &&
+           command->special != KV_SPECIAL_RESTORE;
 }
 
 /* Visits at most @count commands. **Returns** the last result of kv_batch_next. */
-static inline int
+static inline __attribute__((always_inline)) int
 visit_batch(struct machine *machine, struct kv_batch_reader *reader, uint32_t count,
             kv_machine_key_fn *visit, void *owner)
 {
@@ -47,7 +55,8 @@ visit_batch(struct machine *machine, struct kv_batch_reader *reader, uint32_t co
     while (count-- > 0 &&
            (rc = kv_batch_next(reader, &machine->argv, &machine->argv_capacity, &argc)) == 0) {
         machine->keys.db = reader->context.db;
-        visit_command(&machine->keys, machine->argv, argc, visit, owner);
+        if (!visit_command(&machine->keys, machine->argv, argc, visit, owner))
+            machine->quick_batches = NULL;
     }
     machine->keys.db = 0;
     return rc;
@@ -148,14 +157,16 @@ kv_machine_prepare(void *opaque, const struct bytes *commands, size_t count)
     struct machine *machine = kv_machine_of(opaque);
     struct kv_batch_reader reader;
     struct prefetching prefetching;
+    machine->quick_batches = commands;
     /* Prefetching overlaps the cache misses of several keys, so a lone command gains nothing. */
     if (count == 1 && kv_batch_is_one_cheap(commands[0]))
         return false;
     prefetching.table = machine->keys.table;
     prefetching.count = 0;
     for (size_t i = 0; i < count; i++)
-        if (kv_batch_open(&reader, commands[i]) == 0 && !kv_machine_is_long_batch(machine, &reader))
-            (void)visit_batch(machine, &reader, UINT32_MAX, add_key, &prefetching);
+        if (kv_batch_open(&reader, commands[i]) < 0 || reader.left >= LONG_BATCH_COMMANDS ||
+            visit_batch(machine, &reader, UINT32_MAX, add_key, &prefetching) != -SKEIN_ENOTFOUND)
+            machine->quick_batches = NULL;
     if (prefetching.count > 0)
         prefetch(&prefetching);
     return false;

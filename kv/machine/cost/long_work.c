@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/audit.h"
 #include "base/mem.h"
 #include "base/sometimes.h"
 #include "kv/command/command.h"
@@ -654,9 +655,15 @@ batch_us(struct machine *machine, struct bytes batch, bool for_snapshot)
 uint64_t
 kv_machine_expected_ms(void *opaque, const struct bytes *batches, size_t count)
 {
+    struct machine *machine = kv_machine_of(opaque);
+    bool are_quick = batches == machine->quick_batches;
     uint64_t us = 0;
+    machine->quick_batches = NULL;
+    if (are_quick && !audit_is_on())
+        return 0;
     for (size_t i = 0; i < count; i++)
-        us += batch_us(kv_machine_of(opaque), batches[i], false);
+        us += batch_us(machine, batches[i], false);
+    skein_assert(!are_quick || us == 0); /* the simulator checks the shortcut */
     return (us + 999) / 1000;
 }
 

@@ -102,33 +102,47 @@ kv_keyspace_each_expiring(struct keyspace *keys,
     keys->table->ops->cursor_close(cursor);
 }
 
-void
-kv_keyspace_expire(struct keyspace *keys, size_t count_max)
+/* Removes expired keys of the database @number, and returns what is left of @count_max. */
+static __attribute__((noinline)) size_t
+expire_in(struct keyspace *keys, uint8_t number, size_t count_max)
 {
-    /* Check cheaply first, because this runs before every batch, and usually no key has an
-     * expiry. */
-    uint64_t any = 0;
-    for (size_t i = 0; i < KV_DB_COUNT; i++)
-        any |= keys->dbs[i].expiring_count;
-    if (!any)
-        return;
+    struct keyspace_db *db = &keys->dbs[number];
     struct wire_writer key = {0};
     uint8_t selected = keys->db;
-    for (keys->db = 0; keys->db < KV_DB_COUNT; keys->db++) {
-        for (uint64_t from_ms = 0; count_max > 0 && keys->dbs[keys->db].expiring_count > 0;
-             count_max--) {
-            key.count = 0;
-            uint64_t expiry_ms = kv_keyspace_first_expiring(keys, from_ms, &key);
-            if (expiry_ms == UINT64_MAX || !kv_row_is_expired(keys, expiry_ms))
-                break;
-            if (kv_keyspace_is_locked(keys, (struct kv_arg){key.data, key.count}))
-                from_ms = expiry_ms + 1;
-            else
-                kv_row_remove_expired(keys, (struct kv_arg){key.data, key.count}, expiry_ms);
+    keys->db = number;
+    for (uint64_t from_ms = 0; count_max > 0 && db->expiring_count > 0; count_max--) {
+        key.count = 0;
+        uint64_t expiry_ms = kv_keyspace_first_expiring(keys, from_ms, &key);
+        if (expiry_ms == UINT64_MAX)
+            break;
+        if (!kv_row_is_expired(keys, expiry_ms)) {
+            if (from_ms == 0 && !keys->failure) { /* no entry of the index comes before this one */
+                db->counted_ms = expiry_ms - 1;
+                db->counted = 0;
+            }
+            break;
         }
+        if (kv_keyspace_is_locked(keys, (struct kv_arg){key.data, key.count}))
+            from_ms = expiry_ms + 1;
+        else
+            kv_row_remove_expired(keys, (struct kv_arg){key.data, key.count}, expiry_ms);
     }
     keys->db = selected;
     wire_writer_deinit(&key);
+    return count_max;
+}
+
+/* This runs before every batch, so it looks at an index only if the cached count of its entries
+ * allows that one is due. That count is exact, so every replica removes the same keys. */
+void
+kv_keyspace_expire(struct keyspace *keys, size_t count_max)
+{
+#pragma GCC unroll 16
+    for (uint8_t i = 0; i < KV_DB_COUNT; i++) {
+        const struct keyspace_db *db = &keys->dbs[i];
+        if (db->expiring_count > 0 && (db->counted > 0 || db->counted_ms < keys->time_ms))
+            count_max = expire_in(keys, i, count_max);
+    }
 }
 
 uint64_t

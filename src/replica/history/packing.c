@@ -15,16 +15,49 @@
 #ifdef HAVE_LZ4
 #include <lz4.h>
 
+#define SAMPLE_BYTES ((size_t)8 << 10)
+#define SAMPLED_BYTES_MIN (8 * SAMPLE_BYTES)
+#define COARSE_ACCELERATION 12
+
+static size_t
+compress_at(int acceleration, void *state, struct bytes plain, uint8_t *out, size_t bytes_max)
+{
+    int count = LZ4_compress_fast_extState(state, (const char *)plain.data, (char *)out,
+                                           (int)plain.count, (int)bytes_max, acceleration);
+    return count > 0 ? (size_t)count : 0;
+}
+
+/* Often only the commands around the values compress. Searching those values byte by byte then
+ * takes most of the time and finds nothing, whereas text needs that search. So a sample decides:
+ * the coarse search may give 3 % more bytes, unless they would keep the body from being compressed.
+ */
+static int
+choose_acceleration(void *state, struct bytes plain, uint8_t *out, size_t bytes_max)
+{
+    if (plain.count < SAMPLED_BYTES_MIN)
+        return 1;
+    const struct bytes sample = bytes_borrow(plain.data + plain.count / 2, SAMPLE_BYTES);
+    size_t fine_bytes = compress_at(1, state, sample, out, bytes_max);
+    size_t coarse_bytes = compress_at(COARSE_ACCELERATION, state, sample, out, bytes_max);
+    size_t share_bytes = (size_t)((uint64_t)SAMPLE_BYTES * bytes_max / plain.count);
+    if (coarse_bytes > fine_bytes + fine_bytes / 32 ||
+        (coarse_bytes > share_bytes && fine_bytes <= share_bytes))
+        return 1;
+    return COARSE_ACCELERATION;
+}
+
 /* **Returns** the bytes in @out, or 0 if they would be more than @bytes_max. */
 static size_t
-compress(const uint8_t *plain, size_t bytes, uint8_t *out, size_t bytes_max)
+compress(const uint8_t *data, size_t bytes, uint8_t *out, size_t bytes_max)
 {
+    const struct bytes plain = bytes_borrow(data, bytes);
     void *state = mem_try_alloc((size_t)LZ4_sizeofState()); /* too large for a fiber's stack */
-    int count = state ? LZ4_compress_fast_extState(state, (const char *)plain, (char *)out,
-                                                   (int)bytes, (int)bytes_max, 1)
-                      : 0;
+    if (!state)
+        return 0;
+    int acceleration = choose_acceleration(state, plain, out, bytes_max);
+    size_t count = compress_at(acceleration, state, plain, out, bytes_max);
     mem_free(state);
-    return count > 0 ? (size_t)count : 0;
+    return count;
 }
 
 static int

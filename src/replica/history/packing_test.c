@@ -67,6 +67,32 @@ bodies_come_back_and_large_ones_end_on_a_page(void **state)
     }
 }
 
+/* Text has only short repetitions, which the search that suits random values would miss. */
+static void
+text_and_framed_random_values_both_shrink(void **state)
+{
+    const size_t bytes = 1 << 18;
+    struct packed packed;
+    struct prng prng;
+    uint8_t words[256][8];
+    fill(0);
+    assert_true(pack(bytes, 0, true, &packed));
+    mem_free(packed.memory);
+    if (!packed.is_compressed) /* this build has no LZ4 */
+        skip();
+    fill(128);
+    assert_true(pack(bytes, 0, true, &packed));
+    assert_in_range(packed.bytes, bytes / 2, bytes / 100 * 56);
+    mem_free(packed.memory);
+    prng_init(&prng, 2);
+    prng_fill(&prng, words, sizeof words);
+    for (size_t at = 0; at < bytes; at += sizeof words[0])
+        memcpy(plain + at, words[prng_below(&prng, BASE_COUNT_OF(words))], sizeof words[0]);
+    assert_true(pack(bytes, 0, true, &packed));
+    assert_in_range(packed.bytes, 0, bytes / 100 * 42);
+    mem_free(packed.memory);
+}
+
 static void
 a_body_stays_plain_if_packing_cannot_help(void **state)
 {
@@ -97,6 +123,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(bodies_come_back_and_large_ones_end_on_a_page),
+        cmocka_unit_test(text_and_framed_random_values_both_shrink),
         cmocka_unit_test(a_body_stays_plain_if_packing_cannot_help),
         cmocka_unit_test(wrong_sizes_are_refused),
     };
