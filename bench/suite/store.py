@@ -38,6 +38,17 @@ def bare_chain(session: Session) -> Run:
     return {"per_sec": 1e6 / json.loads(text)["median_us"]}
 
 
+def lease_reads(session: Session, peer: Server, loop: Server, rows: list[list[str]], costs: list[list[str]]) -> None:
+    with servers.skein(session, 3, ("--lease-drift-ppm", "500", "--read-level", "lease")) as ours:
+        setups = {"ours": ours.warm(), "peer": peer, "bare": loop}
+        runs = session.precise_turns(list(setups), lambda name: setups[name].load(
+            *GET, *shape(50, 1), seconds=session.form.seconds / (6 if name == "bare" else 1)))
+    what, rates = "GET 50x1 with leases", ratios(runs["ours"], runs["peer"])
+    rows.append([what, mean(runs["ours"]), mean(runs["peer"]), estimate(rates), "", "", mean(runs["bare"])])
+    costs.append([what, mean(runs["ours"], "cpu_us"), *(mean(runs[name], "busiest_us") for name in ("ours", "peer")), ""])
+    session.target(f"three nodes to {peer.name}, {what}", rates, 0.9, 1.1)
+
+
 def valkey(session: Session) -> None:
     """Three nodes with default settings are compared with one {peer} with `appendfsync always`, and
     with three Valkeys: a primary and two replicas, whose clients wait for two disk syncs with
@@ -47,8 +58,9 @@ def valkey(session: Session) -> None:
 
     For one client the bare loop is a chain of four processes that only sync and forward, and its rate is that
     of its median. The clients of the three Valkeys end each pipeline with `WAIT 1 0` and `WAITAOF 1 1 0`.
-    Without the `WAIT`, a lone client waits up to a second for each write. The second table has the CPU time
-    for one command, in microseconds."""
+    Without the `WAIT`, a lone client waits up to a second for each write. For the row with leases, three other
+    nodes have `--lease-drift-ppm 500 --read-level lease`. The second table has the CPU time for one command, in
+    microseconds."""
     release = session.release(LAST_RELEASE)
     with (servers.skein(session, 3, ()) as ours, servers.valkey(session) as peer, servers.bare(session) as loop,
           servers.skein(session, 3, (), release) as old, servers.replicated_valkey(session) as replicated):
@@ -78,6 +90,7 @@ def valkey(session: Session) -> None:
                 session.target(f"three nodes to {peer.name}, {what}", rates, *target)
             if words is SET:
                 session.target(f"{what}, to release {LAST_RELEASE}", ratios(runs["ours"], runs["old"]), AS_RELEASED, 1)
+        lease_reads(session, peer, loop, rows, costs)
 
 
 def flags(session: Session) -> None:

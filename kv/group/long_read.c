@@ -5,15 +5,18 @@
 
 #include "base/spare.h"
 #include "core/fiber/crash.h"
+#include "kv/command/command.h"
 #include "kv/machine/keyspace/keyspace.h"
 #include "kv/machine/cost/long_work.h"
 #include "kv/machine/machine.h"
 #include "replica/audit.h"
 #include "replica/fence.h"
+#include "replica/lease_read.h"
 #include "replica/replica.h"
 #include "replica/submit.h"
 #include "replica/txn/participant.h"
 #include "skein/error.h"
+#include "skein/group.h"
 #include "skein/shard.h"
 #include "table/cold.h"
 
@@ -21,6 +24,8 @@
  * the old version of all data that is written meanwhile. */
 #define RUNNING_MAX 4u
 #define LOCKED_NS UINT64_C(1000000)
+/* The most arguments that the commands of a quick read have together. */
+#define QUICK_ARGC_MAX 256u
 
 struct job {
     const struct replica_call *call;
@@ -184,9 +189,47 @@ kv_is_long_read(const struct replica_call *call)
            kv_machine_is_long_read(replica_machine(call->replica), call->command);
 }
 
+/* Whether @batch has only a few commands that take constant time, and little stack. */
+static bool
+is_quick(struct bytes batch)
+{
+    struct kv_batch_reader reader;
+    struct kv_arg name;
+    uint32_t argc, total_argc = 0;
+    if (kv_batch_is_one_cheap(batch))
+        return true;
+    if (kv_batch_open(&reader, batch) < 0)
+        return false;
+    while (reader.left > 0) {
+        if (kv_batch_skim(&reader, &name, 1, &argc) < 0 || (total_argc += argc) > QUICK_ARGC_MAX)
+            return false;
+        const struct kv_command *command = kv_data_command_find(name);
+        if (!command || command->kind != KV_READ || !(command->flags & KV_FLAG_FAST) ||
+            command->reach != KV_REACH_FEW)
+            return false;
+    }
+    return true;
+}
+
+/* Once the time slice is over, reads queue again. Their clients then wait, and Raft gets its turn.
+ */
+static bool
+read_in_place(struct replica_call *call)
+{
+    if (!is_quick(call->command) || skein_should_yield())
+        return false;
+    struct job job = {.call = call};
+    struct crash_activity activity = {.describe = describe_job, .subject = &job};
+    job.client = crash_set_activity(&activity);
+    bool is_answered = replica_read_in_place(call);
+    (void)crash_set_activity(job.client);
+    return is_answered;
+}
+
 void
 kv_long_reads_init(struct kv_long_reads *reads)
 {
-    *reads = (struct kv_long_reads){.is_long = kv_is_long_read, .read = read_batch};
+    *reads = (struct kv_long_reads){
+        .is_long = kv_is_long_read, .read = read_batch, .read_in_place = read_in_place};
     skein_waitq_init(&reads->finished);
 }

@@ -17,6 +17,8 @@ struct kv_long_reads {
     bool (*is_long)(const struct replica_call *call);
     /* As replica_submit_all. */
     void (*read)(struct kv_long_reads *reads, struct replica_call *call, uint64_t deadline_ns);
+    /* The other extreme: as replica_read_in_place, and false too unless the lease read is quick. */
+    bool (*read_in_place)(struct replica_call *call);
     uint32_t running_count;
     struct skein_waitq finished;
 };

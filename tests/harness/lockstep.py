@@ -9,6 +9,7 @@ import itertools
 import mmap
 import os
 import pathlib
+import random
 import re
 import select
 import signal
@@ -17,7 +18,7 @@ import time
 
 from .cluster import Cluster
 from .disk import library
-from .resp import Client
+from .resp import Client, encode, text_of
 from .sandbox import run
 from .waiting import PATIENCE
 
@@ -26,7 +27,27 @@ SETUP_STEP_NS = 10_000_000
 SETUP_NS = 3_000_000_000  # the nodes elect a leader, compare their clocks and raise the edition
 KEY_COUNT = 1000
 VALUE = "v" * 256
-COMMANDS = {"SET": (lambda key: ["SET", key, VALUE], "OK"), "GET": (lambda key: ["GET", key], VALUE)}
+SESSION_COUNT = 4000
+LEASES = "--lease-drift-ppm", 500, "--read-level", "lease"
+
+
+def key_of(n):
+    return f"key:{n * 7919 % KEY_COUNT:012}"
+
+
+def renew_session(n):
+    """The write of bench/suite/real_use.py's load of sessions."""
+    return ["SET", f"session:{n * 7919 % SESSION_COUNT:012}", text_of(random.Random(n).randbytes(500)), "EX", 1800]
+
+
+def use_session(n):
+    write, old = renew_session(n), renew_session(n - SESSION_COUNT)[2]
+    return [["GET", write[1]], ["EXPIRE", write[1], 1800], ["GET", write[1]], write], [old, 1, old, "OK"]
+
+
+# Each gives the commands of request number n, and their replies.
+REQUESTS = {"SET": lambda n: ([["SET", key_of(n), VALUE]], ["OK"]), "GET": lambda n: ([["GET", key_of(n)]], [VALUE]),
+            "sessions": use_session}
 
 
 def threads_of(pid):
@@ -46,10 +67,11 @@ def await_sleep(pid):
 class Lockstep(Cluster):
     """Three nodes with one shard each. `profile` is a folder that keeps the files of callgrind."""
 
-    def __init__(self, skein, profile=None):
-        super().__init__(skein, 3, "--shards", 1, "--segment-bytes", "16M", http=False, graceful=False)
+    def __init__(self, skein, profile=None, flags=()):
+        super().__init__(skein, 3, "--shards", 1, "--segment-bytes", "16M", *flags, http=False, graceful=False)
         self.profile, self.now_ns, self.dump_count = profile, 1000 * 10**9, 0
         self.numbers = itertools.count()
+        self.suffix = "-leases" if flags == LEASES else ""
         self.orders = {node: [*self.founders()] for node in self.founders()}
 
     def set_up(self):
@@ -84,11 +106,11 @@ class Lockstep(Cluster):
         with self.client(self.roles["leader"]) as client:
             for first in range(0, KEY_COUNT, 50):
                 words = [word for n in range(first, first + 50) for word in (f"key:{n:012}", VALUE)]
-                assert self.exchange(self.roles["leader"], {client: ["MSET", *words]}) == ["OK"]
+                assert self.exchange(self.roles["leader"], {client: [["MSET", *words]]}) == [["OK"]]
 
     def role_of(self, node):
         with self.client(node) as client:
-            return re.search(r"raft_role:(\w+)", self.exchange(node, {client: ["INFO", "everything"]})[0])[1]
+            return re.search(r"raft_role:(\w+)", self.exchange(node, {client: [["INFO", "everything"]]})[0][0])[1]
 
     def advance(self, elapsed_ns):
         self.now_ns += elapsed_ns
@@ -102,23 +124,27 @@ class Lockstep(Cluster):
         process.send_signal(signal.SIGSTOP)
         assert os.WIFSTOPPED(os.waitpid(process.pid, os.WUNTRACED)[1]), f"node {node} has ended"
 
-    def exchange(self, node, commands):
-        """Sends each client's command to `node`, which finds them all at once. Returns the replies."""
-        for client, command in commands.items():
-            client.send(command)
-        sockets, deadline = [client.socket for client in commands], time.monotonic() + PATIENCE
+    def exchange(self, node, pipelines):
+        """Sends each client's commands to `node`, which finds them all at once. Returns each client's replies."""
+        for client, commands in pipelines.items():
+            client.socket.sendall(b"".join(map(encode, commands)))
+        sockets, deadline = [client.socket for client in pipelines], time.monotonic() + PATIENCE
         self.step(node)
         while len(select.select(sockets, [], [], 0)[0]) < len(sockets):
             assert time.monotonic() < deadline, f"node {node} does not answer"
             for other in self.orders[node]:
                 self.step(other)
-        return [client.read() for client in commands]
+        return [[client.read() for _ in commands] for client, commands in pipelines.items()]
 
-    def load(self, node, clients, command, round_count):
-        words, reply = COMMANDS[command]
+    def load(self, node, clients, request, round_count):
         for _ in range(round_count):
-            commands = {client: words(f"key:{next(self.numbers) * 7919 % KEY_COUNT:012}") for client in clients}
-            assert (replies := self.exchange(node, commands)) == [reply] * len(clients), replies[0][:200]
+            pipelines, expected = zip(*(REQUESTS[request](next(self.numbers)) for _ in clients))
+            assert (replies := self.exchange(node, dict(zip(clients, pipelines)))) == list(expected), replies[0]
+
+    def open_sessions(self, node, clients):
+        """Writes the sessions that the next requests will find."""
+        for _ in range(SESSION_COUNT // (4 * len(clients))):
+            self.exchange(node, {client: [renew_session(next(self.numbers)) for _ in range(4)] for client in clients})
 
     def dump(self, node):
         """Returns callgrind's file with what the node has done since the last call."""
@@ -127,18 +153,22 @@ class Lockstep(Cluster):
             self.step(other, 0)
         return self.dir / f"counts-{node}.{self.dump_count}"
 
-    def measure(self, command, client_count, role):
-        """The instructions, system calls and wake-ups for one command, on the node that has the clients."""
-        node, round_count = self.roles[role], 200 if client_count == 1 else 40
+    def measure(self, request, client_count, role, clients_role=None):
+        """The instructions, system calls and wake-ups for one request, on the node with `role`. That node has
+        the clients, unless another with `clients_role` has them."""
+        counted, node = self.roles[role], self.roles[clients_role or role]
+        round_count = 200 if client_count == 1 else 40
         clients = [Client(self.base + node) for _ in range(client_count)]
-        self.load(node, clients, command, round_count // 4)
-        self.dump(node)
-        self.load(node, clients, command, round_count)
-        text = self.dump(node).read_text()
+        if request == "sessions":
+            self.open_sessions(node, clients)
+        self.load(node, clients, request, round_count // 4)
+        self.dump(counted)
+        self.load(node, clients, request, round_count)
+        text = self.dump(counted).read_text()
         for client in clients:
             client.close()
         if self.profile:
-            (self.profile / f"{command}-{client_count}x1-{role}").write_text(text)
+            (self.profile / f"{request}-{client_count}x1-{role}{self.suffix}").write_text(text)
         instructions, calls = map(int, re.search(r"^totals: (\d+) (\d+)", text, re.MULTILINE).groups())
         wakes, own_calls = map(int, re.search(r"wakes=(\d+) own_calls=(\d+)", text).groups())
         totals = {"instructions": instructions, "system calls": calls - own_calls, "wake-ups": wakes}

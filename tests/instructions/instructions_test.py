@@ -33,7 +33,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from harness import ENVIRONMENT, Client, reserve_ports, until
-from harness.lockstep import Lockstep
+from harness.lockstep import LEASES, Lockstep
 from harness.resp import encode
 
 RECORD = Path(__file__).with_name("instructions.json")
@@ -166,6 +166,9 @@ OPERATIONS = {
 # The command, the number of clients, and the node that they use.
 ON_THREE_NODES = {f"{command}-{count}x1-{role}": (command, count, role)
                   for role in ("leader", "follower") for command in ("SET", "GET") for count in (1, 50)}
+# Here the clients use the leader, so the follower only stores and applies their writes.
+ON_THREE_NODES["sessions-50x1-follower"] = "sessions", 50, "follower", "leader"
+WITH_LEASES = {"GET-50x1-leader-leases": ("GET", 50, "leader")}
 
 
 class Run:
@@ -248,13 +251,14 @@ def count_alone(options, names):
     return counts
 
 
-def count_on_three_nodes(options, names):
+def count_on_three_nodes(options, loads, flags=()):
+    names = [name for name in options.operations if name in loads]
     if not names:
         return {}
     counts = {}
-    with Lockstep(options.build / "skein", options.profile) as cluster:
+    with Lockstep(options.build / "skein", options.profile, flags) as cluster:
         for name in names:
-            measured = cluster.measure(*ON_THREE_NODES[name])
+            measured = cluster.measure(*loads[name])
             counts[name] = round(measured.pop("instructions"))
             counts |= {f"{name}, {what}": round(count, 3) for what, count in measured.items()}
     return counts
@@ -262,7 +266,7 @@ def count_on_three_nodes(options, names):
 
 def count_all(options):
     return (count_alone(options, [name for name in options.operations if name in OPERATIONS]) |
-            count_on_three_nodes(options, [name for name in options.operations if name in ON_THREE_NODES]))
+            count_on_three_nodes(options, ON_THREE_NODES) | count_on_three_nodes(options, WITH_LEASES, LEASES))
 
 
 def toolchain_of(build):
@@ -319,7 +323,7 @@ def check(records, toolchain, counts):
 def main():
     parser = argparse.ArgumentParser(description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    names = [*OPERATIONS, *ON_THREE_NODES]
+    names = [*OPERATIONS, *ON_THREE_NODES, *WITH_LEASES]
     parser.add_argument("build", type=Path)
     parser.add_argument("--record", action="store_true")
     parser.add_argument("--profile", type=Path, metavar="FOLDER", help="keep callgrind's files here")

@@ -176,6 +176,16 @@ may_hold_error(struct bytes replies)
     return false;
 }
 
+/* The same for the replies of @turn. A lone string or number needs no search. */
+static bool
+may_have_failed(const struct kv_turn *turn, struct bytes replies)
+{
+    uint8_t kind = replies.count > 0 ? replies.data[0] : 0;
+    if (turn->count == 1 && (kind == '$' || kind == '+' || kind == ':'))
+        return false;
+    return kind == KV_DISCARDED || may_hold_error(replies);
+}
+
 /* The fast path for a short reply that is not an error: moves the first of @replies to @out.
  * Returns false for any other reply. */
 static bool
@@ -340,8 +350,7 @@ put_replies(struct kv_turn_end *ending)
     if (ending->repeated || turn->traits & KV_TRAIT_MULTI ||
         turn->entries[turn->count - 1].reply_at > turn->entries[0].reply_at)
         return put_each_reply(ending);
-    if (turn->batch_count == 1 && first->status == 0 && !may_hold_error(first->reply) &&
-        (first->reply.count == 0 || first->reply.data[0] != KV_DISCARDED)) {
+    if (turn->batch_count == 1 && first->status == 0 && !may_have_failed(turn, first->reply)) {
         conn_buffer_reply(conn, first->reply);
         first->reply = (struct bytes){0};
     } else if (are_all_ok(turn, ending->calls)) {

@@ -34,6 +34,18 @@ may_follower_answer(const struct kv_call *one)
            !one->call.is_unconfirmed && !one->needs_leader;
 }
 
+/* Whether this node leads, and has answered the lone lease read @one at once. */
+static bool
+reads_in_place(const struct kv_server *server, struct kv_call *one)
+{
+    const struct kv_long_reads *reads = server->options.long_reads;
+    if (one->call.level != REPLICA_LEASE || one->call.kind != REPLICA_READ || !one->part.replica ||
+        !reads)
+        return false;
+    one->call.replica = one->part.replica;
+    return reads->read_in_place(&one->call);
+}
+
 static void
 dispatch(struct kv_server *server, struct kv_call *calls, uint32_t count, uint64_t deadline_ns)
 {
@@ -155,7 +167,7 @@ kv_submit_all(struct kv_server *server, struct kv_call *calls, uint32_t count, u
     while (rc == 0) {
         uint32_t epoch = server->layout->epoch;
         int routed = route(server->layout, calls, count);
-        if (routed == 0) {
+        if (routed == 0 && !(count == 1 && reads_in_place(server, calls))) {
             dispatch(server, calls, count, deadline_ns);
             repeat_long_reads(server, calls, count, deadline_ns);
         }

@@ -17,6 +17,7 @@
 #include "replica/session/sessions_internal.h"
 #include "replica/state/replica.h"
 #include "replica/txn/participant.h"
+#include "skein/error.h"
 #include "skein/shard.h"
 
 /* The limits on the reply bytes and the duration of one turn of answering reads. Without them, a
@@ -84,6 +85,48 @@ apply_parked_read(struct replica *replica, struct request *request)
         request_requeue(replica, request);
     out->count = 0;
     return !has_failed;
+}
+
+bool
+answer_lease_holds(struct replica *replica, const struct replica_call *call, uint64_t *out_now_ms)
+{
+    const struct host *host = replica->host;
+    uint64_t index;
+    /* A round that has suspended may be in the middle of a script, and owns the reply's buffer. A
+     * machine on disk must read ahead first. */
+    if (!replica->raft || !host->schedule.is_attached || host->schedule.is_in_round ||
+        replica->load || replica_is_halted(replica) || host->options.machine_ops->persist)
+        return false;
+    if (raft_read_lease(replica->raft, skein_boot_ns(), &index) < 0 ||
+        index > replica->applied_index || call->generation != fence_generation(replica) ||
+        txn_read_blocker(replica, call->command))
+        return false;
+    *out_now_ms = replica->log_time_ms;
+    if (read_time_has_no_timer(replica))
+        return true;
+    *out_now_ms = replica_now_ms(replica);
+    return read_time_overdue_ns(replica, *out_now_ms) == 0;
+}
+
+void
+answer_by_lease(struct replica *replica, struct request *request, uint64_t now_ms)
+{
+    const struct replica_machine_ops *ops = replica->host->options.machine_ops;
+    struct wire_writer *out = &replica->host->reply;
+    char why[512];
+    skein_assert(request->level == REPLICA_LEASE && out->count == 0);
+    sometimes("reads.by_lease");
+    replica->counters.lease_reads++;
+    request->state = REQUEST_READING;
+    request->timing.sent_ns = request->timing.committed_ns = request->timing.begun_ns;
+    bool is_answered = query(replica, request, now_ms);
+    skein_assert(is_answered);
+    /* A failure lasts, so the driver finds it too when the caller submits the read again. */
+    if (ops->failure && ops->failure(replica->machine, why) < 0)
+        request_finish(replica, request, -SKEIN_EBUSY, NULL, 0);
+    else
+        request_finish(replica, request, 0, out->data, out->count);
+    out->count = 0;
 }
 
 /* Moves the reads that must wait for log time to advance into a new batch. The new batch goes to

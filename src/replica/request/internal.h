@@ -79,6 +79,8 @@ void read_report_on_message(struct host *host, struct bytes message);
 
 struct request;
 
+/* read_time_has_no_timer - true only if nothing waits for log time. It reads no clock. */
+bool read_time_has_no_timer(struct replica *replica);
 /* read_time_overdue_ns - by how much the machine's earliest timer is later than a commit explains;
  * usually 0. @now_ms is replica_now_ms. */
 uint64_t read_time_overdue_ns(struct replica *replica, uint64_t now_ms);

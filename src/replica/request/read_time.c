@@ -30,23 +30,43 @@ earliest_timer_ms(const struct replica *replica)
     return replica->reads.time.timer->ops->next_ms(replica->machine);
 }
 
+static void
+find_next_timer(struct replica *replica)
+{
+    struct read_time *time = &replica->reads.time;
+    if (time->next_index == replica->applied_index)
+        return;
+    time->next_ms = earliest_timer_ms(replica);
+    time->next_index = replica->applied_index;
+}
+
+bool
+read_time_has_no_timer(struct replica *replica)
+{
+    const struct read_time *time = &replica->reads.time;
+    if (!time->timer)
+        return true;
+    /* A machine that has had timers probably still has, and looking for them takes longer then. */
+    if (time->next_index != 0 && time->next_ms != UINT64_MAX)
+        return false;
+    find_next_timer(replica);
+    return time->next_ms == UINT64_MAX;
+}
+
 uint64_t
 read_time_overdue_ns(struct replica *replica, uint64_t now_ms)
 {
-    struct read_time *time = &replica->reads.time;
-    bool is_known = time->next_index == replica->applied_index;
-    if (!time->timer || (is_known && time->next_ms == UINT64_MAX))
+    const struct read_time *time = &replica->reads.time;
+    if (!time->timer || (time->next_index == replica->applied_index && time->next_ms == UINT64_MAX))
         return 0;
     /* Until the other clocks are known, @now_ms leaves out the time for which the node was down. */
-    if (trusted_time_ms(replica) == 0)
-        now_ms = amount_max(now_ms, trusted_own_ms(&replica->host->steady_clock));
+    uint64_t own_ms = trusted_own_ms(&replica->host->steady_clock);
+    if (own_ms > now_ms && trusted_time_ms(replica) == 0)
+        now_ms = own_ms;
     uint64_t due_ms = amount_less(now_ms, tolerance_ns(time->timer) / MS_NS);
     if (replica->log_time_ms >= due_ms)
         return 0;
-    if (!is_known) {
-        time->next_ms = earliest_timer_ms(replica);
-        time->next_index = replica->applied_index;
-    }
+    find_next_timer(replica);
     /* A timer that log time has passed is harmless, but it may conceal the next one. */
     return amount_less(due_ms, amount_max(time->next_ms, replica->log_time_ms)) * MS_NS;
 }

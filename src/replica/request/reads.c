@@ -10,6 +10,8 @@
  * A linearizable read with prefers_local takes the route of FOLLOWER while that is quick
  * (follower_reads.c).
  *
+ * A quick lease read of the leader's own client need not come here (replica/lease_read.h).
+ *
  * A "round" is one ReadIndex exchange, in which a quorum confirms that the leader still leads.
  *
  * A transaction's first reads are unconfirmed: the leader answers them at its commit index, and

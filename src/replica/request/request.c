@@ -19,6 +19,7 @@
 #include "base/spare.h"
 #include "replica/audit.h"
 #include "peer/liveness/internal.h"
+#include "replica/lease_read.h"
 #include "replica/replica.h"
 #include "replica/request/answer.h"
 #include "replica/request/forward.h"
@@ -384,7 +385,7 @@ check_submission(struct replica *replica, const struct request *request)
 
 /* Queues @request, or refuses it. **Ownership**: it takes the reference to the command. */
 static int
-begin_request(struct replica *replica, struct request *request)
+queue_request(struct replica *replica, struct request *request)
 {
     struct host *host = replica->host;
     skein_assert(host->magic == REPLICA_MAGIC);
@@ -406,9 +407,17 @@ begin_request(struct replica *replica, struct request *request)
         replica->counters.proposals++;
     else if (!request->is_barrier) /* monitoring must not look like traffic */
         replica->counters.reads++;
-    if (!wave_join(host, request))
-        replica_signal(replica);
     return 0;
+}
+
+/* As queue_request, and has the driver see to it. */
+static int
+begin_request(struct replica *replica, struct request *request)
+{
+    int rc = queue_request(replica, request);
+    if (rc == 0 && !wave_join(replica->host, request))
+        replica_signal(replica);
+    return rc;
 }
 
 static void
@@ -584,6 +593,23 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     }
     if (requests != &one)
         mem_free(requests);
+}
+
+bool
+replica_read_in_place(struct replica_call *call)
+{
+    struct request request;
+    uint64_t now_ms;
+    skein_assert(call->kind == REPLICA_READ && call->level == REPLICA_LEASE);
+    if (!answer_lease_holds(call->replica, call, &now_ms))
+        return false;
+    request_init(&request, call, SKEIN_NEVER);
+    if (queue_request(call->replica, &request) < 0)
+        return false;
+    answer_by_lease(call->replica, &request, now_ms);
+    skein_assert(request.state == REQUEST_DONE);
+    call->status = await_result(&request, 0, &call->reply);
+    return call->status == 0;
 }
 
 int
