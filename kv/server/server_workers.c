@@ -63,6 +63,8 @@ close_worker(void *arg)
     const struct closing *closing = arg;
     kv_txn_stop_serving(closing->worker);
     kv_session_pools_close(&closing->worker->blocked.pools, closing->deadline_ns);
+    skein_scope_cancel(&closing->worker->scope);
+    skein_scope_join(&closing->worker->scope);
     kv_server_free(closing->worker);
     return 0;
 }
