@@ -51,7 +51,7 @@ struct skein_outbox_message {
     const char *handler; /* NULL: `data` is a command */
     /* The routing key that the message belongs to. It defaults to the command's key, and must share
      * its hash slot. In a machine with a routing_key, a timer, a migration and any other command
-     * without a key must name one. */
+     * without a key must name one, and with partitions that of a row which it has read. */
     struct skein_bytes from;
     uint64_t due_ms; /* log time; 0: at once */
     /* Replaces the waiting message that has this name and the same `from`. It needs a due time. */

@@ -318,6 +318,8 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     }
     if (guard && guard->is_foreign)
         note_lookup(guard, key, key_bytes, rc == 0);
+    if (guard && guard->on_found && rc == 0)
+        guard->on_found(key ? key : "", key_bytes);
     if (guard && guard->lookups) {
         wire_put_u32(guard->lookups, (uint32_t)key_bytes);
         wire_put_raw(guard->lookups, key, key_bytes);
@@ -640,6 +642,8 @@ skein_table_cursor_next(struct skein_table_cursor *cursor, struct skein_bytes *o
     int rc = guard && guard->is_foreign && !guard->undo ? next_confined(cursor, guard, &key, &value)
                                                         : next_visible(cursor, &key, &value);
     if (rc == 0) {
+        if (guard && guard->on_found)
+            guard->on_found(key.data, key.count);
         *out_key = bytes_to_public(key);
         if (out_value)
             *out_value = bytes_to_public(value);

@@ -28,6 +28,8 @@ struct table_guard {
     size_t condensed_bytes;
     /* Receives the key of each lookup, after its length as a u32, and may be NULL. */
     struct wire_writer *lookups;
+    /* on_found - see the key of each row that a lookup or a cursor returns. It may be NULL. */
+    void (*on_found)(const void *key, size_t key_bytes);
     /* The first storage error. A replica that continued after it would diverge from the others. */
     int failure;
     /* is_foreign - whether the row with @key may lie in another table, so that a lookup in this one

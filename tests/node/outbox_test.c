@@ -157,6 +157,7 @@ query(void *table, const struct skein_command *command, struct skein_reply *repl
 static void
 migrate(void *table, uint16_t edition, const struct skein_command *step, struct skein_reply *next)
 {
+    (void)add(table, SEND, 'A', 'B', 0); /* only the partition that has this row may send */
     post(&(struct command){.key = 'A', .other = 'B'}, EXPIRE, 0,
          (struct skein_outbox_message){.from = skein_bytes_static("A", 1)});
 }
@@ -592,6 +593,8 @@ add_messages(void)
     setup = (struct setup){3, 2};
     node = open_node(1, ALONE "--data=a");
     EXPECT(becomes(node, EXPIRE, 'C', 'A', 1));
+    /* The migration has run in all four partitions, of which three have given the key A away. */
+    EXPECT(becomes(node, EXPIRE, 'B', 'A', 2));
     for (const char *key = KEYS; *key; key++)
         EXPECT(becomes(node, RECEIVE, 'C', *key, 4));
     skein_node_close(node);

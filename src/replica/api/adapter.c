@@ -16,6 +16,7 @@
 #include "replica/feed/log.h"
 #include "replica/replica.h"
 #include "replica/state/log.h"
+#include "replica/api/adapter_outbox.h"
 #include "replica/api/table_machine.h"
 #include "replica/locks/protocol.h"
 #include "replica/fence.h"
@@ -477,9 +478,13 @@ run_apply(struct adapted *adapted, const struct replica_command *command, struct
         "a state machine's apply callback suspended, which would stall the "
         "replica; do not sleep, wait or do I/O in apply: leave that work to another fiber");
     applying = &command->data;
+    if (adapted->adapter->extras.outbox_edition)
+        adapter_outbox_begin(adapted, applying);
     note_callback("apply", (void (*)(void))user->apply);
     user->apply(adapted->user, &one, out ? &(struct skein_reply){out} : NULL);
     note_callback(NULL, NULL);
+    if (adapted->adapter->extras.outbox_edition)
+        adapter_outbox_finish(adapted);
     applying = NULL;
     owner_forbid_suspending(NULL);
 }
@@ -631,9 +636,13 @@ adapter_migrate(void *machine, const struct replica_command *step, struct wire_w
         adapter_audit_begin(adapted, &guard);
     adapter_feed_begin(adapted, &guard);
     guard_begin(adapted, &guard);
+    if (adapter->extras.outbox_edition)
+        adapter_outbox_begin(adapted, NULL);
     note_callback("migrate", (void (*)(void))adapter->extras.migrate);
     adapter->extras.migrate(adapted->user, step->edition, &one, &(struct skein_reply){next});
     note_callback(NULL, NULL);
+    if (adapter->extras.outbox_edition)
+        adapter_outbox_finish(adapted);
     guard_end(adapted, &guard, step->time_ms);
     adapter_outbox_end(adapted, true, step->time_ms);
     adapter_feed_end(adapted, &guard, NULL);

@@ -3,13 +3,16 @@
  * Implements skein/outbox.h. What a command sends and cancels is collected as a list of changes
  * (table/changes.h), and reaches the rows only if the command is kept.
  */
+#include "replica/api/adapter_outbox.h"
+
 #include <string.h>
 
 #include "base/hash/hash_slot.h"
+#include "base/mem.h"
 #include "base/mutation.h"
 #include "base/options.h"
-#include "replica/api/adapter.h"
 #include "replica/api/outbox_audit.h"
+#include "replica/fence.h"
 #include "replica/state/log.h"
 #include "skein/outbox.h"
 #include "table/api.h"
@@ -69,6 +72,52 @@ adapter_outbox_slot_of(const struct adapted *adapted, struct bytes command, uint
 {
     const struct bytes key = key_of(adapted, command);
     return key.data ? (uint16_t)hash_slot(key.data, key.count) : own_slot;
+}
+
+/*
+ * A partition's state does not say which hash slots it owns, and a node's map may be older or newer
+ * than the entry. So a command without a key may send only from the slots in which it has found a
+ * row. This has a bit for each slot, while such a command runs, which cannot suspend.
+ */
+static _Thread_local uint8_t *found_slots;
+
+static void
+note_found(const void *row_key, size_t count)
+{
+    const void *key = NULL;
+    size_t key_bytes = adapter_routing_key(adapter_running()->adapter,
+                                           bytes_borrow(row_key, count))(row_key, count, &key);
+    if (!key || key_bytes == 0) /* every partition has such a row */
+        return;
+    const uint32_t slot = hash_slot(key, key_bytes);
+    found_slots[slot / 8] |= (uint8_t)(1u << slot % 8);
+}
+
+void
+adapter_outbox_begin(struct adapted *adapted, const struct bytes *command)
+{
+    struct table_guard *guard = ((struct skein_table *)adapted->user)->guard;
+    if (!adapted->adapter->extras.routing_key || !adapted->replica ||
+        (command && !adapter_is_timer(adapted, *command) && key_of(adapted, *command).data) ||
+        fence_offline_generation(adapted->replica) == 0)
+        return;
+    found_slots = mem_zalloc(HASH_SLOT_COUNT / 8);
+    guard->on_found = note_found;
+}
+
+void
+adapter_outbox_finish(struct adapted *adapted)
+{
+    struct table_guard *guard = ((struct skein_table *)adapted->user)->guard;
+    if (guard->on_found)
+        mem_free(found_slots);
+    guard->on_found = NULL;
+}
+
+static bool
+may_be_foreign(const struct table_guard *guard, uint16_t slot)
+{
+    return guard->on_found && !(found_slots[slot / 8] & 1u << slot % 8);
 }
 
 static int
@@ -155,6 +204,9 @@ stage(enum table_change_kind kind, struct outbox_message *message, const char *f
     struct outbox_rows *rows = adapter_outbox_rows(adapted);
     if (!fault)
         fault = address(adapted, is_timer ? NULL : command, message);
+    if (!fault && kind == TABLE_CHANGE_MESSAGE && may_be_foreign(guard, message->slot))
+        fault = "a message's `from` may belong to another partition; without a key of its own, a "
+                "command must name the routing key of a row that it has read";
     if (fault)
         return refuse(guard, -SKEIN_EINVALID, fault);
     if (is_too_big(adapted, message))
