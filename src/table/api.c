@@ -374,7 +374,8 @@ put(struct skein_table *table, const void *key, size_t key_bytes, struct skein_b
     const bool is_in_memory = inner->ops->put == memtable_put;
     struct table_undo *undo = table->guard ? table->guard->undo : NULL;
     if (undo && is_in_memory && !was_hidden && own.count <= RECORD_INLINE_MAX)
-        return note_failure(table, table_undo_put(undo, inner, row.data, key_bytes, &own));
+        return note_failure(table, table_undo_put(undo, inner, row.data, key_bytes, &own,
+                                                  table->mask.hides != NULL));
     if ((rc = note_undo(table, row, was_hidden)) < 0)
         return rc;
     if (is_in_memory)

@@ -109,7 +109,7 @@ memtable_close(struct table *base)
 
 /* Returns a copy of a packed value in a reusable buffer. Most readers release one value before they
  * get the next, so a single buffer serves them all. */
-static struct bytes
+static inline __attribute__((always_inline)) struct bytes
 lend_copy(struct memtable *table, const struct record *record)
 {
     if (!table->loan || table->loan->refs > 1) {

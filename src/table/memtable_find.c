@@ -27,6 +27,9 @@ hint_of(struct memtable *table, const uint8_t *key, size_t key_bytes, unsigned b
         first = wire_load(key, 8);
         last = wire_load(key + key_bytes - 8, 8);
     }
+    /* A typed row's key begins with its table's name, and may end in a number that many share. */
+    if (key_bytes > 16)
+        first += __builtin_bswap64(wire_load(key + key_bytes - 16, 8));
     uint64_t hash = (first * UINT64_C(0x9e3779b97f4a7c15)) ^ (__builtin_bswap64(last) - back);
     hash *= UINT64_C(0x9e3779b97f4a7c15);
     *out_tag = (uint16_t)(hash >> 32);

@@ -19,11 +19,18 @@
 #define COPIED_BYTES_MAX RECORD_UNPACKED_BYTES
 
 struct undo_step {
-    struct table_snapshot *cleared; /* all rows before a clear; NULL for a change of one row */
-    size_t key_at, key_bytes;       /* in table_undo.keys */
-    struct bytes value;             /* only its count is set if it follows the key */
+    struct table_snapshot *all; /* all rows before the step; NULL for a change of one row */
+    size_t key_at, key_bytes;   /* in table_undo.keys */
+    struct bytes value;         /* only its count is set if it follows the key */
     bool was_present;
+    bool is_final; /* `all` takes back every later change too, so no step follows */
 };
+
+static inline bool
+is_complete(const struct table_undo *undo)
+{
+    return undo->count > 0 && undo->steps[undo->count - 1].is_final;
+}
 
 static const void *
 key_of(const struct table_undo *undo, const struct undo_step *step)
@@ -49,13 +56,20 @@ forget_read(struct table_undo *undo)
     undo->has_read = false;
 }
 
+/* **Returns** the place of the next step, which counts only after keep_read. */
+static inline struct undo_step *
+begin_step(struct table_undo *undo)
+{
+    forget_read(undo);
+    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
+    return &undo->steps[undo->count];
+}
+
 void
 table_undo_note_read(struct table_undo *undo, const void *key, size_t key_bytes,
                      const struct bytes *value)
 {
-    forget_read(undo);
-    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
-    struct undo_step *step = &undo->steps[undo->count];
+    struct undo_step *step = begin_step(undo);
     *step = (struct undo_step){
         .key_at = undo->keys.count, .key_bytes = key_bytes, .was_present = value != NULL};
     if (key_bytes > 0)
@@ -158,7 +172,7 @@ index_rows(struct table_undo *undo)
     mem_free(undo->slots);
     undo->slots = mem_zalloc(undo->slot_count * sizeof *undo->slots);
     for (const struct undo_step *step = undo->steps; step < undo->steps + undo->count; step++)
-        if (!step->cleared)
+        if (!step->all)
             enter_step(undo, step);
 }
 
@@ -178,6 +192,8 @@ keep_read(struct table_undo *undo)
 int
 table_undo_note_row(struct table_undo *undo, struct table *table, struct bytes key, bool is_hidden)
 {
+    if (is_complete(undo))
+        return 0;
     if (undo->slots && has_row(undo, key.data, key.count, hash_of(key.data, key.count))) {
         forget_read(undo);
         return 0;
@@ -205,14 +221,26 @@ struct undone_put {
 static __attribute__((noinline)) void
 note_record(const struct undone_put *put, const struct record *old)
 {
+    struct table_undo *undo = put->undo;
     uint8_t unpacked[RECORD_UNPACKED_BYTES];
-    struct bytes value = {0};
-    if (old && record_is_packed(old))
-        value = bytes_borrow(unpacked, record_unpack(old, unpacked));
-    else if (old)
-        value = record_large_value(old);
-    table_undo_note_read(put->undo, put->key, put->key_bytes, old ? &value : NULL);
-    keep_read(put->undo);
+    if (old && record_is_packed(old) && old->zero_bytes == 0) {
+        /* The usual record has the key and the value side by side, as the log does. */
+        const size_t bytes = (size_t)old->key_bytes + old->stored_bytes;
+        *begin_step(undo) = (struct undo_step){.key_at = undo->keys.count,
+                                               .key_bytes = old->key_bytes,
+                                               .value.count = old->stored_bytes,
+                                               .was_present = true};
+        if (bytes > 0)
+            mem_copy(wire_put_space(&undo->keys, bytes), record_key(old), bytes);
+    } else {
+        struct bytes value = {0};
+        if (old && record_is_packed(old))
+            value = bytes_borrow(unpacked, record_unpack(old, unpacked));
+        else if (old)
+            value = record_large_value(old);
+        table_undo_note_read(undo, put->key, put->key_bytes, old ? &value : NULL);
+    }
+    keep_read(undo);
 }
 
 static void
@@ -223,12 +251,28 @@ before_put(struct memtable_watcher *watcher, const struct record *old)
         note_record(put, old);
 }
 
-int
-table_undo_put(struct table_undo *undo, struct table *table, const void *key, size_t key_bytes,
-               const struct bytes *value)
+static void
+note_all(struct table_undo *undo, struct table *table, bool is_final)
+{
+    *begin_step(undo) =
+        (struct undo_step){.all = table->ops->snapshot_take(table), .is_final = is_final};
+    undo->count++;
+}
+
+/* A snapshot can come to keep a copy of the whole table, and so can reverting to it. That is the
+ * better choice once the log is as large, because later changes then need no step and no search. */
+static bool
+outweighs_table(const struct table_undo *undo, struct table *table)
+{
+    return undo->bytes > UNINDEXED_BYTES_MAX &&
+           undo->bytes >= BASE_CONTAINER_OF(table, struct memtable, base)->memory_bytes;
+}
+
+static __attribute__((noinline)) int
+put_noted(struct table_undo *undo, struct table *table, const void *key, size_t key_bytes,
+          const struct bytes *value)
 {
     struct undone_put put = {{before_put}, undo, key, key_bytes};
-    skein_assert(table->ops->put == memtable_put);
     forget_read(undo);
     /* The slot's cache miss then overlaps with the descent. */
     if (undo->slots) {
@@ -238,12 +282,24 @@ table_undo_put(struct table_undo *undo, struct table *table, const void *key, si
     return memtable_put_watched(table, key, key_bytes, value, &put.watcher);
 }
 
+int
+table_undo_put(struct table_undo *undo, struct table *table, const void *key, size_t key_bytes,
+               const struct bytes *value, bool hides_rows)
+{
+    skein_assert(table->ops->put == memtable_put);
+    if (!is_complete(undo)) {
+        if (hides_rows || !outweighs_table(undo, table))
+            return put_noted(undo, table, key, key_bytes, value);
+        note_all(undo, table, true);
+    }
+    return memtable_put_watched(table, key, key_bytes, value, NULL);
+}
+
 void
 table_undo_note_clear(struct table_undo *undo, struct table *table)
 {
-    forget_read(undo);
-    mem_grow(&undo->steps, &undo->capacity, undo->count, sizeof *undo->steps);
-    undo->steps[undo->count++] = (struct undo_step){.cleared = table->ops->snapshot_take(table)};
+    if (!is_complete(undo))
+        note_all(undo, table, false);
 }
 
 static int
@@ -264,8 +320,10 @@ revert_step(const struct table_undo *undo, struct table *table, const struct und
 {
     const void *key = key_of(undo, step);
     int rc;
-    if (step->cleared)
-        rc = restore_all(table, step->cleared);
+    if (step->is_final)
+        table->ops->clear(table);
+    if (step->all)
+        rc = restore_all(table, step->all);
     else if (step->was_present)
         rc = table->ops->put(table, key, step->key_bytes, value_of(undo, step));
     else
@@ -290,8 +348,8 @@ table_undo_forget(struct table_undo *undo, struct table *table)
     for (size_t i = 0; i < undo->count; i++) {
         if (undo->steps[i].value.buf)
             bytes_unref(&undo->steps[i].value);
-        if (undo->steps[i].cleared)
-            table->ops->snapshot_release(undo->steps[i].cleared);
+        if (undo->steps[i].all)
+            table->ops->snapshot_release(undo->steps[i].all);
     }
     undo->count = undo->keys.count = undo->bytes = undo->slot_count = 0;
     if (undo->slots)

@@ -112,8 +112,9 @@ repeated_changes_are_condensed(void **state)
     table->ops->close(table);
 }
 
+/* With @hides_rows the log must do without a snapshot, and so needs its index. */
 static void
-a_large_log_restores_every_row(void **state)
+restore_many_rows(bool hides_rows)
 {
     enum { KEY_COUNT = 40000 };
     struct table *table;
@@ -126,14 +127,22 @@ a_large_log_restores_every_row(void **state)
         const uint32_t key = step * 7919 % KEY_COUNT;
         const struct bytes new = bytes_borrow("new", 3);
         if (step % 7 < 4) {
-            assert_int_equal(table_undo_put(&undo, table, &key, 4, &new), 0);
+            assert_int_equal(table_undo_put(&undo, table, &key, 4, &new, hides_rows), 0);
             continue;
         }
         assert_int_equal(table_undo_note_row(&undo, table, bytes_borrow(&key, 4), false), 0);
-        assert_int_equal(table->ops->put(table, &key, 4, new), 0);
+        make(table, (struct table_change){step % 7 == 6 ? TABLE_CHANGE_REMOVAL : TABLE_CHANGE_PUT,
+                                          bytes_borrow(&key, 4), new});
+        if (step / 7 == 2 * KEY_COUNT / 7) {
+            table_undo_note_clear(&undo, table);
+            table->ops->clear(table);
+        }
     }
-    assert_true(undo.count < KEY_COUNT + KEY_COUNT / 100);
+    struct table_stats stats;
+    assert_true(undo.count < (hides_rows ? KEY_COUNT + KEY_COUNT / 100 : KEY_COUNT * 3 / 4));
     assert_int_equal(table_undo_revert(&undo, table), 0);
+    table->ops->stats(table, &stats);
+    assert_true(stats.key_count == KEY_COUNT / 2 && stats.data_bytes == 8 * stats.key_count);
     for (uint32_t key = 0; key < KEY_COUNT; key++) {
         assert_int_equal(table->ops->get(table, &key, 4, &value) == 0, key % 2 == 0);
         if (key % 2 == 0) {
@@ -143,6 +152,13 @@ a_large_log_restores_every_row(void **state)
     }
     table_undo_deinit(&undo);
     table->ops->close(table);
+}
+
+static void
+a_large_log_restores_every_row(void **state)
+{
+    restore_many_rows(true);
+    restore_many_rows(false);
 }
 
 /* Depending on its size, a value is packed, copied into the log or shared with it, and the put
@@ -161,8 +177,8 @@ values_of_every_size_are_restored(void **state)
         for (size_t count = 0; count < sizeof old; count++) {
             const struct bytes same_size = bytes_borrow(new, count), other = bytes_borrow(new, 9);
             assert_int_equal(table->ops->put(table, key, key_bytes, bytes_borrow(old, count)), 0);
-            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &same_size), 0);
-            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &other), 0);
+            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &same_size, false), 0);
+            assert_int_equal(table_undo_put(&undo, table, key, key_bytes, &other, false), 0);
             assert_int_equal(table_undo_revert(&undo, table), 0);
             assert_int_equal(table->ops->get(table, key, key_bytes, &value), 0);
             assert_true(value.count == count && memcmp(value.data, old, count) == 0);
