@@ -70,10 +70,9 @@ skein_http_json_error(const struct skein_http_exchange *x)
     return x->json_error;
 }
 
-/* **Returns** as skein_json_parse and skein_http_body. */
-static int
-read_body(struct skein_http_exchange *x, const char **out_text, struct skein_json_value *out_value,
-          uint64_t deadline_ns)
+int
+http_json_text(struct skein_http_exchange *x, const char **out_text, size_t *out_bytes,
+               uint64_t deadline_ns)
 {
     const char *text;
     size_t bytes;
@@ -83,13 +82,26 @@ read_body(struct skein_http_exchange *x, const char **out_text, struct skein_jso
     if (!is_json(skein_http_header(x, "content-type")))
         return http_blame_peer(x, -SKEIN_EFORMAT, "the content type is not JSON");
     *out_text = text;
+    *out_bytes = bytes;
     /* Count the values only if the text could be too large with a bracket in every byte. */
     uint64_t available_bytes = x->budget->bytes_max - x->budget->used_bytes;
     if ((uint64_t)bytes * (2 * EXPANSION + 1) + EXPANSION > available_bytes &&
         tree_bytes(text, bytes) > available_bytes)
         return http_blame_peer(x, -SKEIN_ETOOBIG, "the JSON is too large");
+    return 0;
+}
+
+/* **Returns** as skein_json_parse and skein_http_body. */
+static int
+read_body(struct skein_http_exchange *x, const char **out_text, struct skein_json_value *out_value,
+          uint64_t deadline_ns)
+{
+    size_t bytes = 0;
+    int rc = http_json_text(x, out_text, &bytes, deadline_ns);
+    if (rc < 0)
+        return rc;
     struct skein_json_error error;
-    int depth = skein_json_parse_why(text, bytes, out_value, &error);
+    int depth = skein_json_parse_why(*out_text, bytes, out_value, &error);
     return depth < 0 ? http_json_refuse(x, &error) : depth;
 }
 

@@ -11,6 +11,11 @@
 
 struct json_t;
 
+/* http_json_text - get the body of @x, if its content type and its size allow JSON, but do not
+ * parse it. **Returns** as skein_http_parse_json. */
+int http_json_text(struct skein_http_exchange *x, const char **out_text, size_t *out_bytes,
+                   uint64_t deadline_ns) SKEIN_MUST_CHECK;
+
 /* http_json_refuse - blame the peer of @x for @error, and keep a copy for the response.
  * **Returns** -SKEIN_EINVALID. */
 int http_json_refuse(struct skein_http_exchange *x, const struct skein_json_error *error);

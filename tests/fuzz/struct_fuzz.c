@@ -6,6 +6,7 @@
 
 #include "../support/shapes.h"
 #include "base/assert.h"
+#include "core/json/json.h"
 #include "core/type/type.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t count);
@@ -40,20 +41,20 @@ general_text(const struct box *box, enum skein_encoding encoding, struct skein_a
 }
 
 static void
-try_quickly(const char *text, size_t count)
+try_quickly(const char *text, size_t count, enum skein_encoding encoding)
 {
     SKEIN_LOCAL_ARENA(arena);
     struct box quick, general;
     struct skein_json_value value;
     struct skein_json_error error;
-    bool is_quick = type_read_quickly(SKEIN_AS(box, &quick), text, count, &arena);
+    bool is_quick = type_read_quickly(SKEIN_AS(box, &quick), encoding, text, count, &arena);
     if (skein_json_parse(text, count, &value) < 0 ||
-        type_read(SKEIN_AS(box, &general), SKEIN_ENCODING_STORED, text, value, &arena, &error) <
-            0) {
+        type_read(SKEIN_AS(box, &general), encoding, text, value, &arena, &error) < 0) {
         skein_assert(!is_quick);
         return;
     }
     if (is_quick) {
+        skein_assert(json_check_strict(text, value, &error) == 0); /* as a body must be */
         skein_assert(memcmp(&quick, &general, offsetof(struct box, tree)) == 0);
         skein_assert(quick.tree.text && quick.tree.origin.label && quick.tree.corner.label);
         skein_assert(skein_bytes_equal(general_text(&quick, SKEIN_ENCODING_JSON, &arena),
@@ -74,7 +75,8 @@ try_quickly(const char *text, size_t count)
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t count)
 {
-    try_quickly((const char *)data, count);
+    try_quickly((const char *)data, count, SKEIN_ENCODING_STORED);
+    try_quickly((const char *)data, count, SKEIN_ENCODING_JSON);
     try_encoding(data, count, SKEIN_ENCODING_JSON);
     try_encoding(data, count, SKEIN_ENCODING_STORED);
     try_encoding(data, count, SKEIN_ENCODING_RECORD);

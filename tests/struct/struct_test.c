@@ -332,14 +332,16 @@ the_quick_ways_are_taken_and_agree(void **state)
         struct box box;
         char again[400];
         LLVMFuzzerTestOneInput((const uint8_t *)text, strlen(text));
-        read_count += type_read_quickly(SKEIN_AS(box, &box), text, strlen(text), &arena);
+        read_count += type_read_quickly(SKEIN_AS(box, &box), SKEIN_ENCODING_STORED, text,
+                                        strlen(text), &arena);
         assert_int_equal(
             skein_struct_read(SKEIN_AS(box, &box), STORED, text, strlen(text), &arena, NULL), 0);
         assert_int_equal(type_write_quickly(SKEIN_AS(box, &box), again, sizeof(again)),
                          strlen(text));
         for (size_t bytes = 0; bytes < strlen(text); bytes++) {
             char *cut = memcpy(malloc(bytes + !bytes), text, bytes);
-            assert_false(type_read_quickly(SKEIN_AS(box, &box), cut, bytes, &arena));
+            assert_false(
+                type_read_quickly(SKEIN_AS(box, &box), SKEIN_ENCODING_STORED, cut, bytes, &arena));
             free(cut);
         }
         skein_arena_deinit(&arena);
@@ -382,13 +384,10 @@ static void
 the_common_shapes_agree(void **state)
 {
     static const char *const names[] = {"", "a", "exactly-nineteen-19"};
-    static const char *const wrong[] = {"{\"count\":4294967296}",
-                                        "{\"count\":-1}",
-                                        "{\"count\":01}",
-                                        "{\"total\":}",
-                                        "{\"colour\":\"re\"}",
-                                        "{\"colour\":\"redd\"}",
-                                        "{\"name\":\"exactly-twenty-bytes\"}"};
+    static const char *const wrong[] = {
+        "{\"count\":4294967296}", "{\"count\":-1}",        "{\"count\":01}",
+        "{\"total\":}",           "{\"count\":1,}",        "{,\"count\":1}",
+        "{\"colour\":\"re\"}",    "{\"colour\":\"redd\"}", "{\"name\":\"exactly-twenty-bytes\"}"};
     struct line line, again;
     for (uint64_t seed = 1; seed <= 300; seed++) {
         prng_init(&prng, seed);
@@ -402,14 +401,46 @@ the_common_shapes_agree(void **state)
         check_quick_writer(&line, SKEIN_ENCODING_JSON);
         check_quick_writer(&line, STORED);
         const char *text = written(SKEIN_AS(line, &line), STORED);
-        assert_true(type_read_quickly(SKEIN_AS(line, &again), text, strlen(text), NULL));
+        assert_true(type_read_quickly(SKEIN_AS(line, &again), SKEIN_ENCODING_STORED, text,
+                                      strlen(text), NULL));
         assert_string_equal(written(SKEIN_AS(line, &again), STORED), text);
         skein_arena_deinit(&arena);
     }
     for (size_t i = 0; i < BASE_COUNT_OF(wrong); i++)
-        assert_false(type_read_quickly(SKEIN_AS(line, &again), wrong[i], strlen(wrong[i]), NULL));
+        assert_false(type_read_quickly(SKEIN_AS(line, &again), SKEIN_ENCODING_STORED, wrong[i],
+                                       strlen(wrong[i]), NULL));
     memset(line.name, 'x', sizeof(line.name));
     assert_int_equal(type_write_quickly(SKEIN_AS(line, &line), (char[400]){0}, 400), 0);
+}
+
+/* The fuzz target compares each result with that of the general reader. */
+static void
+bodies_are_read_quickly_in_any_order(void **state)
+{
+    static const char *const members[] = {
+        "\"name\":\"a\"",       "\"name\": \"\"",         "\"colour\":\n\"blue\"",
+        "\"sizes\":[0, 65535]", "\"tags\":[ \"x\",\"\"]", "\"others\":[\"green\"]",
+        "\"scratch\":1",        "\"sizes\":[1,2,3,4]",    "\"tree\":{\"flag\":false}"};
+    static const char *const gaps[] = {"", "", " ", "\r\n\t"};
+    unsigned read_count = 0;
+    for (uint64_t seed = 1; seed <= 4000; seed++) {
+        prng_init(&prng, seed);
+        char text[1000],
+            *at = text + sprintf(text, "{%*s", seed % 8 ? 0 : 400 + (int)seed % 99, "");
+        for (uint64_t left = 1 + prng_below(&prng, 4); left > 0; left--) {
+            at = stpcpy(at, PICK(members));
+            at = stpcpy(stpcpy(at, PICK(gaps)), left > 1 ? "," : "}");
+            at = stpcpy(at, PICK(gaps));
+        }
+        struct box box;
+        const size_t bytes = (size_t)(at - text);
+        read_count +=
+            type_read_quickly(SKEIN_AS(box, &box), SKEIN_ENCODING_JSON, text, bytes, NULL);
+        LLVMFuzzerTestOneInput((const uint8_t *)text, bytes);
+        text[bytes - 1 - prng_below(&prng, bytes < 60 ? bytes : 60)] = "\0 ,}]\"0"[seed % 7];
+        LLVMFuzzerTestOneInput((const uint8_t *)text, bytes);
+    }
+    assert_true(read_count > 400);
 }
 
 static void
@@ -439,14 +470,19 @@ memory_is_limited(void **state)
     struct tree tree;
     struct skein_json_error error;
     int rc = -SKEIN_ENOMEM;
-    uint64_t nth = 0;
+    uint64_t nth =
+        1; /* the first is the quick reader's, whose failure the general one makes up for */
+    mem_fail_at(nth);
+    assert_int_equal(
+        skein_struct_read(SKEIN_AS(tree, &tree), STORED, text, strlen(text), &arena, &error), 0);
+    skein_arena_deinit(&arena);
     while (rc == -SKEIN_ENOMEM) {
         SKEIN_LOCAL_ARENA(own);
         mem_fail_at(++nth);
         rc = skein_struct_read(SKEIN_AS(tree, &tree), STORED, text, strlen(text), &own, &error);
     }
     mem_fail_at(0);
-    assert_true(rc == 0 && nth > 3);
+    assert_true(rc == 0 && nth > 4);
 
     SKEIN_LOCAL_ARENA(small);
     small.bytes_max = 2000;
@@ -475,6 +511,7 @@ main(void)
         cmocka_unit_test(random_values_come_back),
         cmocka_unit_test(the_quick_ways_are_taken_and_agree),
         cmocka_unit_test(the_common_shapes_agree),
+        cmocka_unit_test(bodies_are_read_quickly_in_any_order),
         cmocka_unit_test(damaged_text_does_no_harm),
     };
     return cmocka_run_group_tests(tests, NULL, free_arena);

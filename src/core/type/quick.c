@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The stored form of an ordinary struct, read or written in one pass. Every replica does that for
- * each row of each command, and the general code takes five times as long. It also writes replies.
+ * each row of each command, and the general code takes five times as long. It also reads the bodies
+ * of requests, and writes replies.
  *
  * It knows booleans, integers, enums, text that needs no escapes, and structs and arrays of those.
  * At anything else, and at any mistake, it gives up and leaves the whole value to read.c or
@@ -11,8 +12,10 @@
 #include "core/type/type.h"
 
 #include "base/copy.h"
+#include "base/mem.h"
 #include "base/text/decimal.h"
 #include "base/text/plain.h"
+#include "core/json/json.h"
 
 #define INLINE static inline __attribute__((always_inline))
 
@@ -24,51 +27,83 @@ is_integer(const struct skein_field *field)
     return (field->kind == SKEIN_KIND_UINT || field->kind == SKEIN_KIND_INT) && field->unit_ns == 0;
 }
 
+static bool
+is_uint32(const struct skein_field *field)
+{
+    return field->kind == SKEIN_KIND_UINT && field->item_bytes == 4; /* a time has 64 bits */
+}
+
 /* ---- reading ---- */
 
+/* The reader works on a copy of the text, which so many zeros follow. They match nothing, so no
+ * step needs to compare its place with the end, and a wide load never passes the copy. */
+#define PADDING_BYTES 32
+#define SHORT_TEXT_BYTES 480
+
 struct input {
-    const char *end;
+    const char *limit; /* the end of the padding */
     struct skein_arena *arena;
+    bool is_stored; /* or else it is ordinary JSON */
 };
 
 static const char *read_struct(const struct input *in, const char *at,
                                const struct skein_type *type, char *base, unsigned depth);
 
+INLINE const char *
+skip_spaces(const char *at)
+{
+    while (json_is_space(*at))
+        at++;
+    return at;
+}
+
 /* 18 digits fit into either type of 64 bits. */
 INLINE const char *
-read_digits(const char *first, const char *end, uint64_t *out_value)
+read_digits(const char *at, uint64_t *out_value)
 {
-    const char *at = first;
-    uint64_t value = 0;
-    for (uint64_t digit; at < end && (digit = (uint64_t)(uint8_t)*at - '0') < 10; at++)
+    const char *first = at++;
+    uint64_t value = (uint64_t)(uint8_t)*first - '0';
+    *out_value = 0;
+    if (value - 1 >= 9) /* no digit may follow a leading zero */
+        return value == 0 ? at : NULL;
+    for (uint64_t digit; (digit = (uint64_t)(uint8_t)*at - '0') < 10; at++)
         value = value * 10 + digit;
     *out_value = value;
-    return at == first || at - first > 18 || (*first == '0' && at - first > 1) ? NULL : at;
+    return at - first > 18 ? NULL : at;
 }
 
 INLINE const char *
-read_integer(const struct input *in, const char *at, const struct skein_field *field, void *item)
+read_uint32(const char *at, char *item)
+{
+    uint64_t value;
+    at = read_digits(at, &value);
+    *(any32 *)item = (uint32_t)value;
+    return value <= UINT32_MAX ? at : NULL;
+}
+
+INLINE const char *
+read_integer(const char *at, const struct skein_field *field, void *item)
 {
     const bool is_signed = field->kind == SKEIN_KIND_INT, is_negative = is_signed && *at == '-';
     uint64_t value;
-    at = read_digits(at + is_negative, in->end, &value);
+    at = read_digits(at + is_negative, &value);
     value = is_negative ? -value : value;
     field_store(item, field->item_bytes, value);
     return field_load(item, field->item_bytes, is_signed) == value ? at : NULL;
 }
 
-/* **Returns** the quote that closes the string at @at, which is before @end. */
+/* **Returns** the quote that closes the string at @at. */
 INLINE const char *
-find_close(const char *at, const char *end)
+find_close(const struct input *in, const char *at)
 {
-    const char *close = plain_end(at + 1, end, PLAIN_ASCII);
-    return *at == '"' && close < end && *close == '"' ? close : NULL;
+    const char *close = plain_end(at + 1, in->limit, PLAIN_ASCII);
+    return *at == '"' && *close == '"' ? close : NULL;
 }
 
 INLINE const char *
-read_chars(const char *at, const char *end, const struct skein_field *field, char *item)
+read_chars(const struct input *in, const char *at, const struct skein_field *field, char *item)
 {
-    const char *close = find_close(at, end);
+    const char *close = find_close(in, at);
     if (!close || (size_t)(close - at) > field->item_bytes)
         return NULL;
     mem_copy(item, at + 1, (size_t)(close - at - 1)); /* its NUL is there already */
@@ -77,14 +112,16 @@ read_chars(const char *at, const char *end, const struct skein_field *field, cha
 
 /* The name of an enumerator needs no escapes. */
 INLINE const char *
-read_enumerator(const char *at, const char *end, const struct skein_field *field, char *item)
+read_enumerator(const char *at, const struct skein_field *field, char *item)
 {
     const struct skein_type *type = field->type();
     for (size_t i = 0; *at == '"' && i < type->count; i++) {
         const char *name = type->enumerators[i], *text = at + 1;
-        for (; name && *name && text < end && *name == *text; name++)
-            text++;
-        if (name && !*name && text < end && *text == '"') {
+        if (!name || *name != *text)
+            continue;
+        while (*++name == *++text && *name)
+            continue;
+        if (!*name && *text == '"') {
             field_store(item, field->item_bytes, i);
             return text + 1;
         }
@@ -96,21 +133,23 @@ INLINE const char *
 read_item(const struct input *in, const char *at, const struct skein_field *field, char *item,
           unsigned depth)
 {
-    if (at == in->end)
-        return NULL;
+    if (is_uint32(field))
+        return read_uint32(at, item);
     if (is_integer(field))
-        return read_integer(in, at, field, item);
+        return read_integer(at, field, item);
     if (field->kind == SKEIN_KIND_ENUM)
-        return read_enumerator(at, in->end, field, item);
+        return read_enumerator(at, field, item);
     if (field->kind == SKEIN_KIND_STRUCT)
         return read_struct(in, at, field->type(), item, depth + 1);
     if (field->kind == SKEIN_KIND_BOOL) {
-        *(bool *)item = true;
-        return in->end - at >= 4 && memcmp(at, "true", 4) == 0 ? at + 4 : NULL;
+        *(bool *)item = memcmp(at, "true", 4) == 0;
+        if (*(bool *)item)
+            return at + 4;
+        return memcmp(at, "false", 5) == 0 ? at + 5 : NULL;
     }
     if (field->kind == SKEIN_KIND_CHARS)
-        return read_chars(at, in->end, field, item);
-    const char *close = find_close(at, in->end);
+        return read_chars(in, at, field, item);
+    const char *close = find_close(in, at);
     if (!close || field->kind != SKEIN_KIND_TEXT || !in->arena)
         return NULL;
     const size_t bytes = (size_t)(close - at - 1);
@@ -121,56 +160,87 @@ static __attribute__((noinline)) const char *
 read_field(const struct input *in, const char *at, const struct skein_field *field, char *base,
            unsigned depth)
 {
+    char *item = base + field->offset;
     if (field->flag_end > 0)
         base[field->flag_end - 1] = true;
     if (field->count_bytes == 0)
-        return read_item(in, at, field, base + field->offset, depth);
-    if (field->is_pointer || at == in->end || *at != '[')
+        return read_item(in, at, field, item, depth);
+    if (field->is_pointer || *at != '[')
         return NULL;
+    const char *end = item + field->bytes;
     size_t count = 0;
-    for (const size_t capacity = field_capacity(field); count == 0 || *at == ','; count++) {
-        char *item = base + field->offset + count * field->item_bytes;
-        if (count == capacity || !(at = read_item(in, at + 1, field, item, depth)) || at == in->end)
+    for (; count == 0 || *at == ','; count++, item += field->item_bytes)
+        if (item == end || !(at = read_item(in, skip_spaces(at + 1), field, item, depth)))
             return NULL;
-    }
     field_store(base + field->count_offset, field->count_bytes, count);
-    return *at == ']' ? at + 1 : NULL;
+    const bool fits = field->count_bytes >= 4 || count >> 8 * field->count_bytes == 0;
+    return fits && *at == ']' ? at + 1 : NULL;
 }
 
-/* Whether the text has @key after the brace or the comma at @at, and goes on after that. */
 INLINE bool
-has_key(const char *at, const char *end, const struct type_key *key)
+has_key(const char *at, const struct type_key *key)
 {
     const size_t bytes = key->bytes;
-    if ((size_t)(end - at) <= bytes + 1 || bytes == 0)
-        return false;
-    /* The shortest key has four bytes, so two loads that overlap cover up to eight. */
+    const uint64_t difference = wire_load(at, 8) ^ wire_load(key->text, 8);
     if (bytes <= 8)
-        return wire_load(at + 1, 4) == wire_load(key->text, 4) &&
-               wire_load(at + bytes - 3, 4) == wire_load(key->text + bytes - 4, 4);
-    for (size_t i = 0; i + 8 < bytes; i += 8)
-        if (wire_load(at + 1 + i, 8) != wire_load(key->text + i, 8))
-            return false;
-    return wire_load(at + bytes - 7, 8) == wire_load(key->text + bytes - 8, 8);
+        return bytes > 0 && difference << (64 - 8 * bytes) == 0;
+    if (difference != 0 || wire_load(at + bytes - 8, 8) != wire_load(key->text + bytes - 8, 8))
+        return false;
+    return bytes <= 16 || memcmp(at + 8, key->text + 8, bytes - 16) == 0;
 }
 
 INLINE const char *
-read_shape(const struct input *in, const char *at, const char *end, const struct type_key *key,
+read_shape(const struct input *in, const char *at, const struct type_key *key,
            const struct skein_field *field, char *base, unsigned depth)
 {
     char *item = base + field->offset;
-    uint64_t value;
+    if (key->shape == TYPE_UINT32)
+        return read_uint32(at, item);
     if (key->shape == TYPE_CHARS)
-        return read_chars(at, end, field, item);
+        return read_chars(in, at, field, item);
+    if (key->shape == TYPE_ENUM)
+        return read_enumerator(at, field, item);
     if (key->shape == TYPE_OTHER)
         return read_field(in, at, field, base, depth);
-    at = read_digits(at, end, &value);
-    if (key->shape == TYPE_UINT64) {
-        *(any64 *)item = value;
-        return at;
+    uint64_t value;
+    at = read_digits(at, &value);
+    *(any64 *)item = value;
+    return at;
+}
+
+/* Ordinary JSON has spaces, and its fields in any order. They are usually in that of the struct, so
+ * each search goes on from the last field. */
+static __attribute__((noinline)) const char *
+read_any_members(const struct input *in, const char *at, const struct skein_type *type, char *base,
+                 unsigned depth)
+{
+    const struct type_key *keys = type_keys(type);
+    uint64_t seen = 0;
+    if (type->count == 0 || type->count > 64)
+        return NULL;
+    for (size_t index = type->count - 1; seen == 0 || *at == ',';) {
+        at = skip_spaces(at + 1);
+        size_t left = type->count;
+        do
+            index = index + 1 < type->count ? index + 1 : 0;
+        while (!has_key(at, &keys[keys[index].rank]) && --left > 0);
+        if (left == 0 || seen >> index & 1)
+            return NULL;
+        seen |= UINT64_C(1) << index;
+        const struct type_key *key = &keys[keys[index].rank];
+        at = read_shape(in, skip_spaces(at + key->bytes), key, &type->fields[index], base, depth);
+        if (!at)
+            return NULL;
+        at = skip_spaces(at);
     }
-    *(any32 *)item = (uint32_t)value;
-    return value <= UINT32_MAX ? at : NULL;
+    for (size_t i = 0; i < type->count; i++) {
+        if (seen >> i & 1)
+            continue;
+        if (!field_may_be_absent(&type->fields[i]))
+            return NULL;
+        type_leave_empty(&type->fields[i], base);
+    }
+    return *at == '}' ? at + 1 : NULL;
 }
 
 static const char *
@@ -178,40 +248,52 @@ read_struct(const struct input *in, const char *at, const struct skein_type *typ
             unsigned depth)
 {
     type_check(type);
+    const struct skein_field *fields = type->fields;
+    const struct type_key *key = type_keys(type), *last = key + type->count;
     if (depth > TYPE_QUICK_DEPTH_MAX)
         return NULL;
     if (type->is_wrapper)
-        return read_field(in, at, type->fields, base, depth);
+        return read_shape(in, at, key, fields, base, depth);
     if (*at != '{')
         return NULL;
-    const struct skein_field *fields = type->fields;
-    const char *end = in->end;
-    char separator = '{';
-    for (const struct type_key *key = type_keys(type), *last = key + type->count; key < last;
-         key++) {
+    if (!in->is_stored)
+        return read_any_members(in, at, type, base, depth);
+    for (at++; key < last; key++) {
         const struct skein_field *field = &fields[key->index];
-        if (*at != separator || !has_key(at, end, key)) {
-            type_leave_empty(field, base);
+        if (!has_key(at, key)) {
+            if (key->shape == TYPE_OTHER)
+                type_leave_empty(field, base);
             continue;
         }
-        separator = ',';
-        at = read_shape(in, at + 1 + key->bytes, end, key, field, base, depth);
-        if (!at || at == end)
+        if (!(at = read_shape(in, at + key->bytes, key, field, base, depth)))
+            return NULL;
+        if (*at != ',')
+            break;
+        if (*++at != '"')
             return NULL;
     }
-    at += separator == '{';
-    return at < end && *at == '}' ? at + 1 : NULL;
+    while (key < last && ++key < last)
+        type_leave_empty(&fields[key->index], base);
+    return *at == '}' ? at + 1 : NULL;
 }
 
 bool
-type_read_quickly(const struct skein_type *type, void *out_value, const char *text, size_t bytes,
-                  struct skein_arena *arena)
+type_read_quickly(const struct skein_type *type, void *out_value, enum skein_encoding encoding,
+                  const char *text, size_t bytes, struct skein_arena *arena)
 {
-    if (bytes == 0)
+    char short_copy[SHORT_TEXT_BYTES + PADDING_BYTES];
+    char *copy = bytes <= SHORT_TEXT_BYTES ? short_copy : mem_try_alloc(bytes + PADDING_BYTES);
+    if (!copy)
         return false;
-    const struct input in = {text + bytes, arena};
+    mem_copy(copy, text, bytes);
+    memset(copy + bytes, 0, PADDING_BYTES);
     memset(out_value, 0, type->bytes);
-    return read_struct(&in, text, type, out_value, 0) == in.end;
+    const struct input in = {copy + bytes + PADDING_BYTES, arena, encoding != SKEIN_ENCODING_JSON};
+    const char *end = read_struct(&in, copy, type, out_value, 0);
+    const bool is_whole = end && skip_spaces(end) == copy + bytes;
+    if (copy != short_copy)
+        mem_free(copy);
+    return is_whole;
 }
 
 /* ---- writing ---- */
@@ -260,6 +342,8 @@ write_item(char *at, const struct output *out, const struct skein_field *field, 
 {
     if (at > out->limit)
         return NULL;
+    if (is_uint32(field))
+        return at + decimal_put(at, *(const any32 *)item);
     if (is_integer(field)) {
         uint64_t value = field_load(item, field->item_bytes, field->kind == SKEIN_KIND_INT);
         if (field->kind == SKEIN_KIND_INT && value >> 63) {
@@ -297,7 +381,9 @@ write_field(char *at, const struct output *out, const struct skein_field *field,
         memcpy(&items, base + field->offset, sizeof(items));
     if (count == 0 && field->kind != SKEIN_KIND_BYTE)
         return stpcpy(at, "[]");
-    if (count == 0 || !items || count > field_capacity(field))
+    /* The count has at most 32 bits in the product. */
+    if (count == 0 || !items || count > UINT32_MAX ||
+        (!field->is_pointer && count * field->item_bytes > field->bytes))
         return NULL;
     for (size_t i = 0; i < count; i++) {
         *at++ = i == 0 ? '[' : ',';
@@ -316,7 +402,7 @@ write_member(char *at, const struct output *out, const struct type_key *key,
     const char *item = base + field->offset;
     const enum type_shape shape = key->shape;
     uint64_t value;
-    if (shape == TYPE_UINT32)
+    if (shape == TYPE_UINT32 || shape == TYPE_ENUM)
         value = *(const any32 *)item;
     else if (shape == TYPE_CHARS)
         value = (uint8_t)*item;
@@ -333,6 +419,8 @@ write_member(char *at, const struct output *out, const struct type_key *key,
     memcpy(at + 1, key->text, sizeof(key->text));
     if (shape == TYPE_CHARS)
         return write_text(next, out->limit, item, field->item_bytes);
+    if (shape == TYPE_ENUM)
+        return write_enumerator(next, out->limit, field, item);
     if (shape == TYPE_OTHER)
         return key->bytes > 0 ? write_field(next, out, field, base, depth) : NULL;
     return next + decimal_put(next, value);
@@ -363,8 +451,9 @@ write_struct(char *at, const struct output *out, const struct skein_type *type, 
     if (!out->is_stored)
         at = write_all_members(at, out, type, base, depth);
     else
-        for (; at && key < last; key++)
-            at = write_member(at, out, key, &fields[key->index], base, true, depth);
+        for (; key < last; key++)
+            if (!(at = write_member(at, out, key, &fields[key->index], base, true, depth)))
+                return NULL;
     if (!at)
         return NULL;
     *first = '{'; /* in place of the first comma, if there is one */
@@ -373,7 +462,7 @@ write_struct(char *at, const struct output *out, const struct skein_type *type, 
     return at + 1;
 }
 
-static size_t
+INLINE size_t
 write_value(const struct skein_type *type, const void *value, bool is_stored, char *out,
             size_t capacity)
 {

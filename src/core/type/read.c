@@ -87,12 +87,6 @@ zero_field(const struct skein_field *field, char *base)
         base[field->flag_end - 1] = false;
 }
 
-static bool
-may_be_absent(const struct skein_field *field)
-{
-    return field->kind == SKEIN_KIND_NONE || field->may_be_omitted || field_is_optional(field);
-}
-
 /* ---- strings ---- */
 
 /* The text of a string, which is copied only if it has escapes. */
@@ -235,7 +229,7 @@ static int
 read_field(const struct reader *reader, const struct skein_field *field, char *base,
            struct skein_json_value value)
 {
-    if (value.text[0] == 'n' && may_be_absent(field)) {
+    if (value.text[0] == 'n' && field_may_be_absent(field)) {
         type_leave_empty(field, base);
         return 0;
     }
@@ -304,7 +298,7 @@ read_struct(const struct reader *reader, const struct skein_type *type, char *ba
     for (size_t i = 0; i < type->count; i++) {
         if (seen[i / 8] & 1 << i % 8)
             continue;
-        if (reader->encoding == SKEIN_ENCODING_JSON && !may_be_absent(&type->fields[i]))
+        if (reader->encoding == SKEIN_ENCODING_JSON && !field_may_be_absent(&type->fields[i]))
             return refuse_missing(reader, value, field_name(&type->fields[i]));
         type_leave_empty(&type->fields[i], base);
     }
@@ -330,17 +324,25 @@ type_read(const struct skein_type *type, void *out_value, enum skein_encoding en
 }
 
 int
+type_read_text(const struct skein_type *type, void *out_value, enum skein_encoding encoding,
+               const char *text, size_t bytes, struct skein_arena *arena,
+               struct skein_json_error *out_error)
+{
+    struct skein_json_error ignored, *error = out_error ? out_error : &ignored;
+    struct skein_json_value value;
+    int rc = skein_json_parse_why(text, bytes, &value, error);
+    return rc < 0 ? rc : type_read(type, out_value, encoding, text, value, arena, error);
+}
+
+int
 skein_struct_read(const struct skein_type *type, void *out_value, enum skein_encoding encoding,
                   const void *text, size_t bytes, struct skein_arena *arena,
                   struct skein_json_error *out_error)
 {
     TYPE_REQUIRE_STRUCT(type, out_value);
-    if (encoding != SKEIN_ENCODING_JSON && type_read_quickly(type, out_value, text, bytes, arena))
+    if (type_read_quickly(type, out_value, encoding, text, bytes, arena))
         return 0;
-    struct skein_json_error ignored, *error = out_error ? out_error : &ignored;
-    struct skein_json_value value;
-    int rc = skein_json_parse_why(text, bytes, &value, error);
-    return rc < 0 ? rc : type_read(type, out_value, encoding, text, value, arena, error);
+    return type_read_text(type, out_value, encoding, text, bytes, arena, out_error);
 }
 
 /* ---- parameters ---- */
@@ -351,9 +353,9 @@ read_param(const struct skein_field *field, char *base, const char *text, struct
 {
     bool is_text = field->kind == SKEIN_KIND_CHARS || field->kind == SKEIN_KIND_TEXT;
     /* A form also sends the fields that were left empty. */
-    if (!text || (!text[0] && !is_text && may_be_absent(field))) {
+    if (!text || (!text[0] && !is_text && field_may_be_absent(field))) {
         strcpy(out_problem, "is missing");
-        return may_be_absent(field) ? 0 : -SKEIN_EINVALID;
+        return field_may_be_absent(field) ? 0 : -SKEIN_EINVALID;
     }
     if (is_text && !utf8_valid(text, strlen(text))) {
         strcpy(out_problem, "must be UTF-8");

@@ -141,6 +141,8 @@ shape_of(const struct skein_field *field)
         return TYPE_OTHER;
     if (field->kind == SKEIN_KIND_UINT && field->item_bytes >= 4)
         return field->item_bytes == 4 ? TYPE_UINT32 : TYPE_UINT64;
+    if (field->kind == SKEIN_KIND_ENUM && field->item_bytes == 4)
+        return TYPE_ENUM;
     return field->kind == SKEIN_KIND_CHARS ? TYPE_CHARS : TYPE_OTHER;
 }
 

@@ -43,8 +43,15 @@ type_check(const struct skein_type *type)
     return __atomic_load_n(type->cache, __ATOMIC_RELAXED);
 }
 
+/* type_is_same - each source file has its own copy of a description, so this compares the tags. */
+static inline bool
+type_is_same(const struct skein_type *a, const struct skein_type *b)
+{
+    return a == b || strcmp(a->name, b->name) == 0;
+}
+
 /* The commonest kinds of single, mandatory fields, for which quick.c has code of their own. */
-enum type_shape { TYPE_OTHER, TYPE_UINT32, TYPE_UINT64, TYPE_CHARS };
+enum type_shape { TYPE_OTHER, TYPE_UINT32, TYPE_UINT64, TYPE_CHARS, TYPE_ENUM /* of 32 bits */ };
 
 /* The cache of a type has the flags above, and then one of these for each field. */
 struct type_key {
@@ -77,6 +84,13 @@ field_name(const struct skein_field *field)
 
 /* field_is_optional - whether it has SKEIN_IF, or is a wrapper of a field that has. */
 bool field_is_optional(const struct skein_field *field);
+
+/* field_may_be_absent - whether ordinary JSON may lack it. */
+static inline bool
+field_may_be_absent(const struct skein_field *field)
+{
+    return field->kind == SKEIN_KIND_NONE || field->may_be_omitted || field_is_optional(field);
+}
 
 /* field_capacity - how many items the array @field can have. */
 size_t field_capacity(const struct skein_field *field);
@@ -161,6 +175,11 @@ int type_read(const struct skein_type *type, void *out_value, enum skein_encodin
               const char *text, struct skein_json_value value, struct skein_arena *arena,
               struct skein_json_error *out_error) SKEIN_MUST_CHECK;
 
+/* type_read_text - skein_struct_read for a text at which the quick reader has given up. */
+int type_read_text(const struct skein_type *type, void *out_value, enum skein_encoding encoding,
+                   const char *text, size_t bytes, struct skein_arena *arena,
+                   struct skein_json_error *out_error) SKEIN_MUST_CHECK;
+
 /* type_read_params - skein_http_read_params, where @find gives a parameter's text or NULL. */
 int type_read_params(const struct skein_type *type, void *out_value,
                      const char *(*find)(void *arg, const char *name), void *arg,
@@ -220,10 +239,10 @@ int type_finish(struct skein_json *json, const struct skein_field *wrong,
 
 #define TYPE_QUICK_DEPTH_MAX 8 /* of structs within structs */
 
-/* type_read_quickly - skein_struct_read for the usual stored texts and records. **Returns** false,
- * and leaves @out_value undefined, if @text needs the general reader. */
-bool type_read_quickly(const struct skein_type *type, void *out_value, const char *text,
-                       size_t bytes, struct skein_arena *arena) SKEIN_MUST_CHECK;
+/* type_read_quickly - skein_struct_read for the usual texts. **Returns** false, and leaves
+ * @out_value undefined, if @text needs the general reader. */
+bool type_read_quickly(const struct skein_type *type, void *out_value, enum skein_encoding encoding,
+                       const char *text, size_t bytes, struct skein_arena *arena) SKEIN_MUST_CHECK;
 
 /* type_write_quickly - write the stored form of a usual value, without a NUL.
  * **Returns** its length, or 0 if it needs the general writer. */

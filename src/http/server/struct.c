@@ -26,11 +26,14 @@ skein_http_read_struct(struct skein_http_exchange *x, const struct skein_type *t
     TYPE_REQUIRE_STRUCT(type, out_value);
     struct skein_json_value value;
     const char *text = NULL;
-    int depth = skein_http_parse_json(x, &value, deadline_ns);
-    int rc = depth < 0 ? depth : skein_http_body(x, &text, NULL, deadline_ns);
-    if (rc < 0)
-        return rc;
+    size_t bytes = 0;
     struct skein_arena arena = skein_http_arena(x);
+    int rc = http_json_text(x, &text, &bytes, deadline_ns);
+    if (rc < 0 || type_read_quickly(type, out_value, SKEIN_ENCODING_JSON, text, bytes, &arena))
+        return rc;
+    int depth = skein_http_parse_json(x, &value, deadline_ns);
+    if (depth < 0)
+        return depth;
     struct skein_json_error error;
     if (depth > BODY_DEPTH_MAX)
         rc = skein_json_explain(text, value.text, "is nested more than 64 levels deep", &error);

@@ -10,6 +10,7 @@
 #include "base/text/decimal.h"
 #include "cluster/partition/api/commands.h"
 #include "core/failure.h"
+#include "core/json/member.h"
 #include "http/json.h"
 #include "skein/feed.h"
 #include "skein/timer.h"
@@ -46,15 +47,14 @@ blame_length(int rc)
     return rc == -SKEIN_ETOOBIG ? failure_forget(rc) : rc;
 }
 
-/* Each source file has its own copy of a description, so types are compared by their tags. */
 static const struct skein_typed_handler *
 find_handler(const struct skein_typed_machine *machine, const struct skein_type *type,
              const struct skein_type *reply_type)
 {
     for (const struct skein_typed_handler *at = machine->requests; at->type; at++) {
-        if (at->type() != type && strcmp(at->type()->name, type->name) != 0)
+        if (!type_is_same(at->type(), type))
             continue;
-        if (reply_type && (!at->reply || strcmp(at->reply()->name, reply_type->name) != 0))
+        if (reply_type && (!at->reply || !type_is_same(at->reply(), reply_type)))
             usage_fail("skein_typed_call", "the reply to %s is no %s", type->name,
                        reply_type->name);
         return at;
@@ -378,7 +378,7 @@ add_entry(struct listing *listing, struct skein_json_value text, struct wire_wri
     if (rc < 0)
         return rc;
     key->count = 0;
-    bool is_whole = key_put_parts(key, type, item, listing->part_count, SIZE_MAX);
+    bool is_whole = key_put_parts(key, type, item, listing->part_count);
     skein_assert(is_whole); /* it was just read */
     char *block = mem_try_alloc(key->count + text.bytes);
     if (!block)
@@ -396,24 +396,6 @@ keep_entries(struct listing *listing, size_t count)
         mem_free(listing->entries[--listing->count].key);
 }
 
-/* Replaces the checked @page with its array. **Returns** false if that is empty and left out. */
-static bool
-find_items(const struct skein_type *page_type, struct skein_json_value *page)
-{
-    if (page_type->is_wrapper)
-        return true;
-    const char *name = field_name(page_type->fields);
-    for (struct skein_json_value at = {0}; skein_json_next(*page, &at);) {
-        bool is_wanted = at.bytes == strlen(name) + 2 && !memcmp(at.text + 1, name, at.bytes - 2);
-        skein_json_next(*page, &at);
-        if (is_wanted) {
-            *page = at;
-            return true;
-        }
-    }
-    return false;
-}
-
 static int
 merge_page(struct listing *listing, struct skein_bytes text)
 {
@@ -423,7 +405,9 @@ merge_page(struct listing *listing, struct skein_bytes text)
     if (skein_json_parse((const char *)text.data, text.count, &items) < 0 ||
         items.text[0] != (listing->page_type->is_wrapper ? '[' : '{'))
         return fail_to_read(&listing->call, -SKEIN_EINVALID, "it is no page");
-    if (!find_items(listing->page_type, &items))
+    /* An empty array is left out. */
+    if (!listing->page_type->is_wrapper &&
+        !json_find_member(items, field_name(listing->page_type->fields), &items))
         return 0;
     struct wire_writer key = {0};
     int rc = 0;

@@ -71,18 +71,45 @@ key_routing_bytes(const struct skein_field *field, const void *value, uint64_t *
     return skein_bytes_static(buffer, sizeof(*buffer));
 }
 
+/* The place is kept in @at, because the compiler must load that of @out again after each store. */
+static inline __attribute__((always_inline)) uint8_t *
+make_room(struct wire_writer *out, uint8_t *at, const uint8_t **end, size_t bytes)
+{
+    if (__builtin_expect(bytes <= (size_t)(*end - at), 1))
+        return at;
+    out->count = (size_t)(at - out->data);
+    wire_grow(out, bytes);
+    *end = out->data + out->capacity;
+    return out->data + out->count;
+}
+
+/* Appends @name with its NUL, unless it is NULL, and the parts before @last. */
+static inline __attribute__((always_inline)) bool
+put_key(struct wire_writer *out, const char *name, const struct skein_field *field,
+        const struct skein_field *last, const struct skein_field *routing, const void *value)
+{
+    const size_t name_bytes = name ? strlen(name) + 1 : 0;
+    if (out->capacity - out->count <= name_bytes)
+        wire_grow(out, name_bytes + 1);
+    const uint8_t *end = out->data + out->capacity;
+    uint8_t *at = out->data + out->count;
+    mem_copy(at, name, name_bytes);
+    at += name_bytes;
+    for (struct skein_key_part part; field < last && key_part_of(field, value, &part); field++) {
+        part.routes = field == routing;
+        at = make_room(out, at, &end, key_part_bytes(&part));
+        key_store_part(at, &part);
+        at += key_part_bytes(&part);
+    }
+    out->count = (size_t)(at - out->data);
+    return field == last;
+}
+
 bool
 key_put_parts(struct wire_writer *out, const struct skein_type *type, const void *value,
-              size_t count, size_t routing_part)
+              size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        struct skein_key_part part;
-        if (!key_part_of(&type->fields[i], value, &part))
-            return false;
-        part.routes = i == routing_part;
-        key_put_part(out, &part);
-    }
-    return true;
+    return put_key(out, NULL, type->fields, type->fields + count, NULL, value);
 }
 
 __attribute__((flatten)) bool
@@ -90,12 +117,15 @@ key_put_row(struct wire_writer *out, const struct skein_typed_machine *machine,
             const struct skein_typed_table *table, const void *key, size_t count)
 {
     const struct skein_type *type = table->key();
-    if (count > type->count && count != SIZE_MAX)
+    const struct skein_field *routing = type->fields;
+    if (count == SIZE_MAX)
+        count = type->count;
+    if (count > type->count)
         usage_fail("SKEIN_TABLE", "the key of %s has only %u parts", table->name, type->count);
-    const size_t name_bytes = strlen(table->name) + 1;
-    mem_copy(wire_put_space(out, name_bytes), table->name, name_bytes);
-    return key_put_parts(out, type, key, count == SIZE_MAX ? type->count : count,
-                         key_routing_part(machine, type));
+    /* The first part usually routes. The machine's check has made sure that some part does. */
+    if (machine->routed_by && field_name(routing) != machine->routed_by)
+        routing = find_routing_field(machine, type);
+    return put_key(out, table->name, type->fields, type->fields + count, routing, key);
 }
 
 /* A text that C++ has stored with a 0 does not fit in C, so it need not be unescaped. */

@@ -40,8 +40,8 @@ skein_typed_explain(int rc)
         return "a message exceeds 1 MiB, a name or a key 4 KiB, or a command's messages 32 MiB";
     if (rc == -SKEIN_EINVALID)
         return "a message needs the machine's outbox_edition and a command, a timer or a "
-               "migration; "
-               "those two must set a sender, and a name needs a due time";
+               "migration; those two must set a sender, with partitions that of a row which they "
+               "have read, and a name needs a due time";
     return skein_error_text(rc);
 }
 
@@ -59,18 +59,11 @@ skein_typed_put_result(const struct skein_delivery *message,
 
 /* ---- structs as messages ---- */
 
-/* Each source file has its own copy of a description, so types are compared by their tags. */
-static bool
-is_same(const struct skein_type *a, const struct skein_type *b)
-{
-    return a == b || strcmp(a->name, b->name) == 0;
-}
-
 const struct skein_typed_handler *
 typed_find_command(const struct skein_typed_machine *machine, const struct skein_type *type)
 {
     for (const struct skein_typed_handler *at = machine->requests; at->type; at++)
-        if (at->is_command && is_same(at->type(), type))
+        if (at->is_command && type_is_same(at->type(), type))
             return at;
     return NULL;
 }
@@ -79,7 +72,7 @@ static const struct skein_typed_outlet *
 find_outlet(const struct skein_typed_machine *machine, const struct skein_type *type)
 {
     for (const struct skein_typed_outlet *at = machine->handlers; at && at->type; at++)
-        if (is_same(at->type(), type))
+        if (type_is_same(at->type(), type))
             return at;
     return NULL;
 }

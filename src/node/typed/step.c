@@ -22,11 +22,13 @@
 void
 step_begin(struct step *step, void *table, uint64_t now_ms, bool writes)
 {
-    *step = (struct step){.user = {.now_ms = now_ms, .arena = &step->arena},
-                          .machine = adapter_running()->adapter->config,
-                          .table = table,
-                          .writes = writes,
-                          .arena = {.bytes_max = SIZE_MAX}};
+    memset(step, 0, offsetof(struct step, first_block));
+    step->user = (struct skein_step){.now_ms = now_ms, .arena = &step->arena};
+    step->machine = adapter_running()->adapter->config;
+    step->table = table;
+    step->writes = writes;
+    step->arena = (struct skein_arena){
+        .bytes_max = SIZE_MAX, .free = step->first_block, .free_bytes = sizeof(step->first_block)};
 }
 
 void
@@ -58,7 +60,7 @@ step_copy(struct step *step, const void *data, size_t count)
     return skein_bytes_static(copy, count);
 }
 
-void
+__attribute__((noinline)) void
 step_fail(struct step *step, int code, const char *text)
 {
     if (step->failure.code == 0) {
@@ -78,11 +80,22 @@ step_cannot_read(struct step *step, const char *what, const char *name, const ch
     step_fail(step, -ENOTRECOVERABLE, text);
 }
 
+static __attribute__((noinline)) int
+write_any(struct step_text *out, const struct skein_type *type, const void *value,
+          enum skein_encoding encoding)
+{
+    struct skein_json json;
+    type_begin_json(&out->arena, &json);
+    json.data = out->first;
+    json.capacity = sizeof(out->first);
+    return type_finish(&json, type_write(&json, NULL, type, value, encoding), &out->bytes,
+                       out->why);
+}
+
 int
 step_write(struct step_text *out, const struct skein_type *type, const void *value,
            enum skein_encoding encoding)
 {
-    struct skein_json json;
     out->arena = (struct skein_arena){.bytes_max = SIZE_MAX};
     if (encoding == SKEIN_ENCODING_STORED) {
         size_t bytes = type_write_quickly(type, value, out->first, sizeof(out->first));
@@ -90,11 +103,7 @@ step_write(struct step_text *out, const struct skein_type *type, const void *val
         if (bytes > 0)
             return 0;
     }
-    type_begin_json(&out->arena, &json);
-    json.data = out->first;
-    json.capacity = sizeof(out->first);
-    return type_finish(&json, type_write(&json, NULL, type, value, encoding), &out->bytes,
-                       out->why);
+    return write_any(out, type, value, encoding);
 }
 
 static struct step *
@@ -104,14 +113,21 @@ step_of(struct skein_step *user)
     return (struct step *)user;
 }
 
-/* Takes the result of a call on the table. After a storage error the node also stops. */
-static bool
-has_succeeded(struct step *step, int rc)
+static __attribute__((noinline)) void
+note_error(struct step *step, int rc)
 {
     if (rc == -SKEIN_EINVALID && !step->writes)
         step_fail(step, rc, "a query or next_timer_ms has tried to change a row or emit a record");
-    else if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+    else
         step_fail(step, rc, skein_error_text(rc));
+}
+
+/* Takes the result of a call on the table. After a storage error the node also stops. */
+static inline bool
+has_succeeded(struct step *step, int rc)
+{
+    if (rc < 0 && rc != -SKEIN_ENOTFOUND)
+        note_error(step, rc);
     return rc >= 0;
 }
 
@@ -135,7 +151,7 @@ skein_step_emit(struct skein_step *user, const char *key, const struct skein_typ
 {
     struct step *step = step_of(user);
     TYPE_REQUIRE_STRUCT(type, value);
-    USAGE_REQUIRE(step->machine->record && strcmp(step->machine->record()->name, type->name) == 0,
+    USAGE_REQUIRE(step->machine->record && type_is_same(step->machine->record(), type),
                   "struct %s is not the machine's `record`", type->name);
     struct step_text text;
     int rc = step_write(&text, type, value, SKEIN_ENCODING_RECORD);
@@ -162,20 +178,25 @@ require_listed(const struct step *step, const struct skein_typed_table *table)
     usage_fail("SKEIN_TABLE", "add %s to the machine's `tables`", table->name);
 }
 
+static __attribute__((noinline)) void
+require_slot(struct step *step)
+{
+    const void *routing;
+    size_t bytes = skein_key_of_row(step->key.data, step->key.count, &routing);
+    if (hash_slot(routing, bytes) + 1 != step->slot_end)
+        step_fail(step, -SKEIN_EINVALID, "a row has another routing key than the untyped one");
+}
+
 /* Puts the first @count parts of @key into step->key. **Returns** whether the step goes on. */
-static bool
+static inline bool
 set_key(struct step *step, const struct skein_typed_table *table, const void *key, size_t count)
 {
     require_listed(step, table);
     step->key.count = 0;
     if (!key_put_row(&step->key, step->machine, table, key, count))
         step_fail(step, -SKEIN_EINVALID, "a key has a char array without a NUL");
-    if (step->slot_end > 0 && count == SIZE_MAX) {
-        const void *routing;
-        size_t bytes = skein_key_of_row(step->key.data, step->key.count, &routing);
-        if (hash_slot(routing, bytes) + 1 != step->slot_end)
-            step_fail(step, -SKEIN_EINVALID, "a row has another routing key than the untyped one");
-    }
+    if (step->slot_end > 0 && count == SIZE_MAX)
+        require_slot(step);
     return step->failure.code == 0;
 }
 
@@ -185,16 +206,25 @@ begins_with_key(const struct step *step, struct skein_bytes key)
     return key.count >= step->key.count && memcmp(key.data, step->key.data, step->key.count) == 0;
 }
 
-static bool
-read_value(struct step *step, const struct skein_typed_table *table, struct skein_bytes text,
-           void *out_value)
+static __attribute__((noinline)) bool
+read_any_value(struct step *step, const struct skein_typed_table *table, struct skein_bytes text,
+               void *out_value)
 {
     struct skein_json_error error;
-    if (skein_struct_read(table->value(), out_value, SKEIN_ENCODING_STORED, text.data, text.count,
-                          &step->arena, &error) == 0)
+    if (type_read_text(table->value(), out_value, SKEIN_ENCODING_STORED, (const char *)text.data,
+                       text.count, &step->arena, &error) == 0)
         return true;
     step_cannot_read(step, "a row of ", table->name, error.text);
     return false;
+}
+
+static inline bool
+read_value(struct step *step, const struct skein_typed_table *table, struct skein_bytes text,
+           void *out_value)
+{
+    return type_read_quickly(table->value(), out_value, SKEIN_ENCODING_STORED,
+                             (const char *)text.data, text.count, &step->arena) ||
+           read_any_value(step, table, text, out_value);
 }
 
 static bool
@@ -207,7 +237,7 @@ read_key(struct step *step, const struct skein_typed_table *table, struct skein_
     return false;
 }
 
-static bool
+static inline bool
 get_value(struct step *step, const struct skein_typed_table *table, const void *key, size_t count,
           void *out_value)
 {
@@ -218,7 +248,7 @@ get_value(struct step *step, const struct skein_typed_table *table, const void *
     return is_found;
 }
 
-bool
+__attribute__((flatten)) bool
 skein_rows_get(struct skein_step *user, const struct skein_typed_table *table, const void *key,
                void *out_value)
 {
@@ -231,7 +261,7 @@ skein_rows_get(struct skein_step *user, const struct skein_typed_table *table, c
     return false;
 }
 
-void
+__attribute__((flatten)) void
 skein_rows_put(struct skein_step *user, const struct skein_typed_table *table, const void *key,
                const void *value)
 {
@@ -244,9 +274,10 @@ skein_rows_put(struct skein_step *user, const struct skein_typed_table *table, c
     if (rc < 0)
         step_fail(step, rc, text.why);
     else
-        has_succeeded(step,
-                      skein_table_put(step->table, step->key.data, step->key.count, text.bytes));
-    skein_arena_deinit(&text.arena);
+        has_succeeded(step, skein_table_write(step->table, step->key.data, step->key.count,
+                                              text.bytes.data, text.bytes.count));
+    if (text.arena.blocks)
+        skein_arena_deinit(&text.arena);
 }
 
 bool

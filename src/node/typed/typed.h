@@ -70,10 +70,10 @@ size_t key_routing_part(const struct skein_typed_machine *machine, const struct 
 struct skein_bytes key_routing_bytes(const struct skein_field *field, const void *value,
                                      uint64_t *buffer);
 
-/* key_put_parts - append the first @count fields of @value.
+/* key_put_parts - append the first @count fields of @value, of which none routes.
  * **Returns** false if a char array lacks its NUL. */
 bool key_put_parts(struct wire_writer *out, const struct skein_type *type, const void *value,
-                   size_t count, size_t routing_part) SKEIN_MUST_CHECK;
+                   size_t count) SKEIN_MUST_CHECK;
 
 /* key_put_row - the same after the name of @table. A @count of SIZE_MAX selects all parts. */
 bool key_put_row(struct wire_writer *out, const struct skein_typed_machine *machine,
@@ -134,6 +134,7 @@ struct step {
     struct skein_bytes sender; /* of skein_step_set_sender */
     struct migration *migration;
     uint32_t slot_end; /* in `convert`, one more than the hash slot of the untyped row; or 0 */
+    _Alignas(16) char first_block[512]; /* of the arena, which most steps do not outgrow */
 };
 
 /* The keys that a step of `migrate` visits, which are listed when they are first needed. */

@@ -7,6 +7,7 @@
 #include "base/text/hex.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/api/api_entries.h"
+#include "core/json/member.h"
 #include "core/type/type.h"
 #include "replica/api/adapter.h"
 #include "replica/api/typed_text.h"
@@ -132,16 +133,6 @@ zero_of(const struct field *field, char out[PATH_BYTES])
     return out;
 }
 
-static bool
-has_member(struct skein_json_value object, const char *name)
-{
-    for (struct skein_json_value at = {0}; skein_json_next(object, &at);
-         skein_json_next(object, &at))
-        if (at.bytes - 2 == strlen(name) && memcmp(at.text + 1, name, at.bytes - 2) == 0)
-            return true;
-    return false;
-}
-
 static void
 put_name(struct typed_text *text, size_t start, struct bytes name)
 {
@@ -173,7 +164,8 @@ put_value(struct typed_text *text, const char *schema, /* NOLINT(misc-no-recursi
         put_value(text, schema, path, field.name, at);
     }
     for (const char *at = schema, *zero; next_field(&at, path, &field);) {
-        if (has_member(value, field.name) || !(zero = zero_of(&field, zero_text)))
+        if (json_find_member(value, field.name, &(struct skein_json_value){0}) ||
+            !(zero = zero_of(&field, zero_text)))
             continue;
         put_name(text, start, bytes_borrow(field.name, strlen(field.name)));
         put_value(text, schema, path, field.name, (struct skein_json_value){zero, strlen(zero)});
