@@ -27,12 +27,14 @@ enum failure_flags {
     FAILURE_ANSWER = 4,
     /* The call may succeed later, although its code does not say so. */
     FAILURE_TEMPORARY = 8,
+    /* The cause is a fixed text that reveals nothing, so the client gets it too. */
+    FAILURE_PUBLIC = 16,
 };
 
 struct failure {
     int code;
     unsigned flags;
-    char cause[256]; /* for the log, and never for the client */
+    char cause[256]; /* for the log, and for the client only with FAILURE_PUBLIC */
 };
 
 struct failures;

@@ -80,6 +80,8 @@ fail_with(struct skein_rpc_call *call, int rc)
         http_blame_server(call->x, rc);
     if (call->text)
         return code;
+    if (code != SKEIN_RPC_INTERNAL && failure && failure->flags & FAILURE_PUBLIC)
+        return skein_rpc_fail(call, code, "%s", failure->cause);
     /* The cause may name tables and hosts, so only the log has it. */
     bool says_more = failure && strcmp(failure->cause, skein_error_text(rc)) != 0;
     if (says_more && (code == SKEIN_RPC_INTERNAL || code == SKEIN_RPC_UNAVAILABLE))

@@ -12,6 +12,7 @@
 #include "http/status.h"
 #include "http/trace.h"
 #include "http/url.h"
+#include "http/json.h"
 #include "skein/json.h"
 #include "skein/log.h"
 #include "obs/log_fields.h"
@@ -86,6 +87,9 @@ reply_instead(struct skein_http_exchange *x, int result)
     int status = status_of(x, result);
     if (status >= 500)
         http_blame_server(x, result);
+    const struct failure *failure = failure_find(result);
+    if (status == 503 && failure && failure->flags & FAILURE_PUBLIC)
+        http_explain_refusal(x, status, failure->cause, "");
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
         skein_http_set_header(x, names[i], NULL);
     x->out.trailers.count = 0;

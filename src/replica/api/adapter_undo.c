@@ -150,11 +150,11 @@ adapter_undo_error(enum undo_cause cause)
         return failure_record(-SKEIN_ETOOBIG, 0,
                               "the write was undone, because a key or a value is too long");
     case UNDO_SHORTAGE:
-        return failure_record(-SKEIN_ENOMEM, 0,
+        return failure_record(-SKEIN_ENOMEM, FAILURE_PUBLIC,
                               "a node is short of memory or disk space, so writes that add data "
                               "are refused");
     case UNDO_OUTBOX_FULL:
-        return failure_record(-SKEIN_ENOMEM, 0,
+        return failure_record(-SKEIN_ENOMEM, FAILURE_PUBLIC,
                               "too many messages are waiting (--outbox-bytes), so writes that send "
                               "another are refused");
     case UNDO_FOREIGN_READ:
