@@ -35,7 +35,7 @@ static struct world {
     bool has_transactions, has_partitions, restores_moment;
     uint16_t editions[NODE_COUNT + 1];
     bool is_writing, has_drained;
-    unsigned rush_count; /* so many writes follow without a rest, so that messages are under way */
+    unsigned rush_count; /* so many writes follow without a rest, so that messages are in transit */
     enum { PAST_NONE, PAST_WANTED, PAST_SAVED, PAST_RESTORED } past;
     uint64_t moment_ms;
     bool uses_past;

@@ -72,7 +72,7 @@ void peer_conn_end(struct peer_conn *conn);
 
 /* Keeps one connection to a node. */
 struct peer_dialler {
-    struct peer_conn conn; /* its queue also takes messages while an attempt is under way */
+    struct peer_conn conn; /* its queue also takes messages while an attempt is in progress */
     uint32_t node;
     uint64_t wanted_until_ns; /* a failure after this time ends the dialling */
     struct net_redial pauses;

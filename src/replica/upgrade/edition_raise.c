@@ -361,8 +361,9 @@ awaits_first_rules(const struct replica *replica)
     return true;
 }
 
-/* A cluster counts as restored for good, so this must not hold for long in its later upgrades. It
- * is therefore false whenever something other than a report that is about to come delays the rise.
+/* A cluster counts as restored permanently, so this must not hold for long in its later upgrades.
+ * It is therefore false whenever something other than a report that is about to come delays the
+ * rise.
  */
 static bool
 is_rise_after_restore_due(const struct replica *replica)
