@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* skein outbox: the messages of a service that have failed. */
+/* skein outbox: the messages of a service that have failed, or wait for a handler. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -13,7 +13,7 @@
 struct outbox_options {
     struct nodes nodes;
     uint64_t timeout_ns, count_max;
-    bool is_for_all;
+    bool is_for_all, is_waiting;
     const char *handler;
     char **words; /* the action, and the ids */
     int word_count;
@@ -22,9 +22,11 @@ struct outbox_options {
 static const struct flags_row rows[] = {
     {"limit", "N", "50", "The maximum number of messages to list.", flags_parse_number,
      FLAGS_FIELD(struct outbox_options, count_max), 1, UINT32_MAX},
-    {"all", NULL, NULL, "Retry or drop all failed messages.", flags_parse_switch,
-     FLAGS_FIELD(struct outbox_options, is_for_all)},
-    {"handler", "NAME", NULL, "With --all, only the messages for this handler.", flags_parse_text,
+    {"waiting", NULL, NULL, "List or drop messages that wait for a handler, and not failed ones.",
+     flags_parse_switch, FLAGS_FIELD(struct outbox_options, is_waiting)},
+    {"all", NULL, NULL, "Retry or drop all messages. With --waiting, it needs --handler.",
+     flags_parse_switch, FLAGS_FIELD(struct outbox_options, is_for_all)},
+    {"handler", "NAME", NULL, "Only the messages for this handler.", flags_parse_text,
      FLAGS_FIELD(struct outbox_options, handler)},
     MANAGE_ROWS(struct outbox_options),
 };
@@ -34,8 +36,8 @@ static const struct flags_command outbox_command = {
     .usage = "[OPTION...] [list | retry ID... | drop ID...]",
     .summary = "list, retry or drop the failed messages of a service",
     .details =
-        "A message that is dropped is gone for good. It needs the role admin. For JSON, use\n"
-        "skein api list-failed-messages. Exit status: 0 done; 1 refused or failed.",
+        "A message that is dropped is gone permanently. It needs the role admin. For JSON, use\n"
+        "skein api list-messages. Exit status: 0 done; 1 refused or failed.",
     .rows = rows,
     .row_count = BASE_COUNT_OF(rows),
     .argument_max = 1024,
@@ -57,7 +59,8 @@ print_message(const json_t *message)
                 "handler");
     print_field(" by the key \"", message, "key");
     fputs(admin_is_true(message, "holds") ? "\", whose export it holds up" : "\"", stdout);
-    print_field("\n  reason: ", message, "reason");
+    if (admin_text(message, "reason")[0])
+        print_field("\n  reason: ", message, "reason");
     printf("\n  data, %" PRId64 " bytes", admin_integer(message, "data_bytes"));
     print_field(": ", message, "data");
     putchar('\n');
@@ -70,6 +73,18 @@ cursor_of(const json_t *page)
     return admin_text(page, "cursor")[0] ? json_incref(json_object_get(page, "cursor")) : NULL;
 }
 
+/* **Returns** the arguments that all actions have. It takes the reference to @cursor. */
+static json_t *
+args_of(const struct outbox_options *options, json_t *cursor)
+{
+    json_t *args = json_pack("{s:o*}", "cursor", cursor);
+    if (options->is_waiting)
+        json_object_set_new(args, "waiting", json_true());
+    if (options->handler)
+        json_object_set_new(args, "handler", admin_json_format("%s", options->handler));
+    return args;
+}
+
 static int
 list_messages(void *arg)
 {
@@ -78,10 +93,10 @@ list_messages(void *arg)
     uint64_t left = options->count_max;
     do {
         struct manage_result result;
-        json_t *args = json_pack("{s:I,s:o*}", "limit", (json_int_t)amount_min(left, PAGE_COUNT),
-                                 "cursor", cursor);
-        json_t *page = manage_get("list-failed-messages", args, &result,
-                                  skein_deadline_in(options->timeout_ns));
+        json_t *args = args_of(options, cursor);
+        json_object_set_new(args, "limit", json_integer((json_int_t)amount_min(left, PAGE_COUNT)));
+        json_t *page =
+            manage_get("list-messages", args, &result, skein_deadline_in(options->timeout_ns));
         if (!page)
             return manage_complain(&result);
         const json_t *messages = json_object_get(page, "messages");
@@ -93,9 +108,12 @@ list_messages(void *arg)
     } while (cursor && left > 0 && !ferror(stdout));
     fflush(stdout);
     if (cursor)
-        fputs("skein outbox: more messages have failed; raise --limit to see them\n", stderr);
+        fprintf(stderr, "skein outbox: more messages %s; raise --limit to see them\n",
+                options->is_waiting ? "wait" : "have failed");
     else if (left == options->count_max)
-        fputs("skein outbox: no message has failed\n", stderr);
+        fprintf(stderr, "skein outbox: no message %s\n",
+                options->is_waiting ? "waits for a handler"
+                                    : "has failed; --waiting lists those that are still tried");
     json_decref(cursor);
     return 0;
 }
@@ -110,13 +128,11 @@ settle_messages(void *arg)
     int status = 0, next = 1;
     do {
         struct manage_result result;
-        json_t *args = json_pack("{s:o*}", "cursor", cursor);
+        json_t *args = args_of(options, cursor);
         if (options->is_for_all)
             json_object_set_new(args, "all", json_true());
         else
-            json_object_set_new(args, "id", admin_json_format("%s", options->words[next++]));
-        if (options->handler)
-            json_object_set_new(args, "handler", admin_json_format("%s", options->handler));
+            json_object_set_new(args, "id", admin_json_format("%s", options->words[next]));
         json_t *page = manage_get(retries ? "retry-messages" : "drop-messages", args, &result,
                                   skein_deadline_in(options->timeout_ns));
         if (!page)
@@ -124,6 +140,8 @@ settle_messages(void *arg)
         count += admin_integer(page, "count");
         cursor = cursor_of(page);
         json_decref(page);
+        if (!cursor)
+            next++;
     } while (cursor || (status == 0 && next < options->word_count));
     if (status == 0 || count > 0)
         printf("%s %" PRId64 " message%s\n", retries ? "retrying" : "dropped", count,
@@ -147,8 +165,12 @@ cmd_outbox(int argc, char **argv)
         why = "ids and --all are for retry and drop";
     else if (!lists && has_ids == options.is_for_all)
         why = "give either the ids of messages, or --all";
-    else if (options.handler && (!options.is_for_all || !options.handler[0]))
-        why = "--handler needs a name, and retry --all or drop --all";
+    else if (options.handler && !options.handler[0])
+        why = "--handler needs a name";
+    else if (options.is_waiting && strcmp(action, "retry") == 0)
+        why = "a waiting message is retried anyway; --waiting is for list and drop";
+    else if (options.is_waiting && options.is_for_all && !options.handler)
+        why = "to drop all waiting messages, name their --handler";
     if (why) {
         fprintf(stderr, "skein outbox: %s\n", why);
         return FLAGS_EXIT_USAGE;

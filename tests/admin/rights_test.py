@@ -74,7 +74,7 @@ BY_ROLE = """check-live check-ready get-openapi who-am-i get-cluster get-history
     list-contended-keys get-health list-events get-metrics scrape get-log get-snapshot list-backups
     list-entries record-backup record-backup-files delete-backup publish-event list-audit verify get-verification
     list-strays remove-strays load-entries list-tables browse-rows
-    start-handlers list-failed-messages retry-messages drop-messages
+    start-handlers list-messages retry-messages drop-messages
     list-fatal-entries retry-entry describe-history record-shipping record-inventory record-rehearsal""".split()
 
 

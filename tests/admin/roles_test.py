@@ -86,7 +86,7 @@ OPERATIONS = {
     "browse-value": ("admin", {"key": "k"}),
     "list-tables": ("admin", {}),
     "browse-rows": ("admin", {"table": "t"}),
-    "list-failed-messages": ("admin", {}),
+    "list-messages": ("admin", {}),
     "retry-messages": ("admin", {"all": True}),
     "drop-messages": ("admin", {"all": True}),
     "put-key": ("admin", {"key": "k"}),

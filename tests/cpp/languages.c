@@ -111,10 +111,11 @@ static int
 apply_pay(struct skein_step *step, const struct pay *pay)
 {
     const struct deposit fee = {"shop", pay->cents}, small = {pay->account, 100},
-                         large = {pay->account, 1000};
+                         large = {pay->account, 1000}, overdraft = {pay->account, -5000};
     const struct charge charge = {pay->account, pay->cents}, hopeless = {pay->account};
     const struct note first = {pay->account, "a"}, second = {pay->account, "b"};
     skein_step_send(step, SKEIN_AS(deposit, &fee));
+    skein_step_send(step, SKEIN_AS(deposit, &overdraft));
     skein_step_schedule(step, "bonus", step->now_ms + 200, SKEIN_AS(deposit, &large));
     skein_step_schedule(step, "bonus", step->now_ms + 400, SKEIN_AS(deposit, &small));
     skein_step_schedule(step, "mistake", 0, SKEIN_AS(deposit, &large));

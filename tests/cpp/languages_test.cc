@@ -299,6 +299,7 @@ struct Bank : skein::machine<Deposit> {
     void apply(const Pay &pay)
     {
         outbox.send(Deposit{"shop", pay.cents});
+        outbox.send(Deposit{pay.account, -5000});
         outbox.schedule("bonus", now_ms() + 200, Deposit{pay.account, 1000});
         outbox.schedule("bonus", now_ms() + 400, Deposit{pay.account, 100});
         outbox.schedule("mistake", 0, Deposit{pay.account, 1000});
@@ -399,7 +400,7 @@ int pay_in_cpp(skein_node *node, const char *account, int32_t cents)
 bool has_failed(skein_node *node, const string &reason)
 {
     char *list = nullptr, why[SKEIN_WHY_BYTES_MAX];
-    const int rc = skein_node_manage(node, "list-failed-messages", nullptr, &list, why);
+    const int rc = skein_node_manage(node, "list-messages", nullptr, &list, why);
     const bool is_listed = rc == 0 && std::strstr(list, reason.c_str());
     skein_free(list);
     return is_listed;
@@ -419,6 +420,9 @@ void messages_arrive(skein_node *node, bool is_c, const string &account, int64_t
     expect_same(skein::to_json(vector{total(account), total("shop")}),
                 skein::to_json(vector<int64_t>{107, shop_total}));
     expect_same(outside[account], "abown");
+    while (!has_failed(node, R"x("too little (status 409)","data":"{\"Deposit\":{\"account\":\")x" +
+                                 account))
+        (void)!skein_sleep(skein_deadline_in(100 * SKEIN_MS));
 }
 
 void await_partitions(skein_node *node)

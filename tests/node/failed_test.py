@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
 """Goal: an admin lists, retries and drops the failed messages of all partitions, and sees them only as
-text. Their number is in the metrics, in health and on the dashboard.
+text. Their number is in the metrics, in health and on the dashboard. Messages that wait for a handler
+can be listed and dropped too, and at their limit a client is told why it is refused.
 
     failed_test.py SKEIN PROGRAM commands|browser
 """
@@ -16,13 +17,13 @@ from harness import PATIENCE, Cluster, until, web
 from harness.peer_tools import ADMIN_PACKAGES, require_module
 
 SKEIN, PROGRAM = map(os.path.abspath, sys.argv[1:3])
-WORK, EXPORT, ACCEPT = 0, 2, 5  # the kinds of commands in handlers_test.c
+WORK, EXPORT, UNHANDLED, ACCEPT = 0, 2, 3, 5  # the kinds of commands in handlers_test.c
 KEY_COUNT = 10
 
 
 class Service(Cluster):
     def __init__(self):
-        super().__init__(SKEIN, 1, "--shards", 2, "--store", "lmdb")
+        super().__init__(SKEIN, 1, "--shards", 2, "--store", "lmdb", "--outbox-bytes", 200_000)
 
     def server(self):
         return [PROGRAM]
@@ -35,8 +36,8 @@ class Service(Cluster):
         assert "\x1b" not in done.output
         return done
 
-    def ids(self):
-        return re.findall(r"^[0-9a-f]{32}", self.outbox("--limit", 1000).stdout, re.MULTILINE)
+    def ids(self, *words):
+        return re.findall(r"^[0-9a-f]{32}", self.outbox("--limit", 100_000, *words).stdout, re.MULTILINE)
 
     def await_counts(self, waiting, failed):
         until(lambda: [self.metric(1, f"skein_outbox_{state}_messages") for state in ("waiting", "failed")]
@@ -45,7 +46,8 @@ class Service(Cluster):
 
 def commands():
     with Service() as service:
-        for words in ["undo"], ["retry"], ["drop", "--all", "0" * 32], ["list", "--all"], ["--handler", "work"]:
+        for words in ["undo"], ["retry"], ["drop", "--all", "0" * 32], ["list", "--all"], ["--handler", ""], \
+                ["retry", "--waiting", "0" * 32], ["drop", "--waiting", "--all"]:
             assert "skein outbox: " in service.outbox(*words, status=64).stderr
         assert "no failed message has this id" in service.outbox("drop", "0" * 32, status=1).stderr
         assert "no message has failed" in service.outbox().stderr
@@ -73,6 +75,20 @@ def commands():
         service.await_counts(0, 0)
         assert service.metric(1, 'skein_outbox_handled_total{handler="export"}') == 30
 
+        assert "no message waits" in service.outbox("--waiting").stderr
+        service.post(UNHANDLED, 450)
+        ids = service.ids("--waiting")
+        assert len(set(ids)) == 450 and not service.ids() and not service.ids("--waiting", "--handler", "work")
+        assert service.outbox("drop", "--waiting", ids[-1], ids[0]).stdout == "dropped 2 messages\n"
+        assert service.ids("--waiting") == ids[1:-1]
+        for count in range(451, 1000):
+            refused = web.request(service.host, service.base + 1, "POST", f"/{UNHANDLED}/{count}", "")
+            if refused.status != 200:
+                break
+        assert refused.status == 503 and "too many messages are waiting" in refused.body.decode(), refused
+        service.outbox("drop", "--waiting", "--all", "--handler", "unknown")
+        service.await_counts(0, 0)
+
 
 def browser():
     if not shutil.which("chromium"):
@@ -95,6 +111,9 @@ def browser():
         expect(rows.first).to_contain_text("<img src=x>")
         page.locator("#failed-list-pager").get_by_text("Next").click()
         expect(rows).to_have_count(1)
+        service.post(UNHANDLED, 3)
+        page.select_option("#failed-search select", "true")
+        expect(rows).to_have_count(3)
         page.click("#sign-in")
         page.fill("#token", token)
         page.keyboard.press("Enter")

@@ -360,7 +360,7 @@ static uint32_t
 count_failed(void)
 {
     uint32_t count = 0;
-    REQUIRE(manage("list-failed-messages", NULL) == 0);
+    REQUIRE(manage("list-messages", NULL) == 0);
     for (const char *at = world.answer; (at = strstr(at, "\"reason\"")); at++)
         count++;
     return count;
@@ -541,7 +541,7 @@ failure_steps(void)
     REQUIRE(count_failed() == 5 && strstr(world.answer, "no such card: 2"));
     REQUIRE(strstr(world.answer, skein_error_text(-SKEIN_ETIMEDOUT)));
     REQUIRE(strstr(world.answer, "exceeds 1 MiB"));
-    REQUIRE(answer_has("list-failed-messages", "{\"limit\":4}", "\"cursor\":\""));
+    REQUIRE(answer_has("list-messages", "{\"limit\":4}", "\"cursor\":\""));
     AWAIT(cluster_has("\"code\":\"messages_failed\""));
 
     /* A message that fails again is kept again. */
@@ -554,6 +554,49 @@ failure_steps(void)
     AWAIT(world.applied_count == 23);
     AWAIT(!cluster_has("\"code\":\"messages_failed\""));
     REQUIRE(!world.messages[2].is_applied && count_failed() == 0);
+}
+
+static int
+fail_the_first(const struct skein_delivery *message, uint32_t index)
+{
+    return index < 2 ? -ECONNREFUSED : 0;
+}
+
+static int
+drop_waiting(uint32_t index)
+{
+    char args[96];
+    snprintf(args, sizeof args, "{\"waiting\":true,\"id\":\"%s\"}", world.messages[index].id);
+    world.messages[index].is_dropped = true;
+    return manage("drop-messages", args);
+}
+
+static void
+dropping_steps(void)
+{
+    static const char waiting[] = "{\"waiting\":true}";
+    send_messages(world.exports ? SEND_EXPORT : SEND_WORK, 0, 30);
+    AWAIT(world.applied_count == (world.exports ? 24 : 28) && world.messages[0].attempt_count > 3);
+    REQUIRE(count_failed() == 0 && settle("drop-messages", 0) == -SKEIN_ENOTFOUND);
+    REQUIRE(answer_has("list-messages", waiting, world.messages[0].id));
+    REQUIRE(strstr(world.answer, world.messages[1].id));
+    REQUIRE(answer_has("list-messages", "{\"waiting\":true,\"handler\":\"echo\"}", "[]"));
+    REQUIRE(manage("drop-messages", "{\"waiting\":true,\"all\":true}") == -SKEIN_EINVALID);
+    REQUIRE(drop_waiting(0) == 0 && drop_waiting(0) == -SKEIN_ENOTFOUND && drop_waiting(1) == 0);
+    AWAIT(world.applied_count == 28 && answer_has("list-messages", waiting, "[]"));
+    const uint32_t attempt_count = world.attempt_count;
+    pause_for(40 * SKEIN_SECOND);
+    REQUIRE(world.attempt_count == attempt_count && cluster_has("\"messages_waiting\":0,"));
+}
+
+static void
+a_message_that_is_retried_for_ever_can_be_dropped(void **state)
+{
+    for (int i = 0; i < 2; i++) {
+        prepare(dropping_steps, fail_the_first);
+        world.exports = world.has_partitions = i == 1;
+        run(0);
+    }
 }
 
 static void
@@ -838,6 +881,7 @@ main(int argc, char **argv)
         cmocka_unit_test(slow_handlers_keep_to_their_limit_and_may_call_back),
         cmocka_unit_test(a_key_that_never_drains_starves_no_other),
         cmocka_unit_test(failures_are_retried_or_kept_for_the_operator),
+        cmocka_unit_test(a_message_that_is_retried_for_ever_can_be_dropped),
         cmocka_unit_test(a_backlog_outlasts_an_outage_and_shows_in_health),
         cmocka_unit_test(a_key_whose_attempts_fail_slowly_delays_no_other),
         cmocka_unit_test(a_failure_in_an_export_holds_up_only_its_key),

@@ -151,11 +151,11 @@ static const struct {
      "requested:integer begun:integer running:boolean groups:integer differed:integer "
      "skipped:integer first_skipped:string? ended_ms:integer? complete_ms:integer? "
      "findings:Finding[]"},
-    {"FailedMessages", "The last page has no `cursor`.", "messages:FailedMessage[] cursor:string?"},
-    {"FailedMessage",
+    {"Messages", "Only the last page has no `cursor`.", "messages:Message[] cursor:string?"},
+    {"Message",
      "`key` is the routing key that has sent it, and a command has no `handler`. With `holds`, it "
      "holds up the export of that key. The texts are printable, and `data` has only the first "
-     "1,024 bytes.",
+     "1,024 bytes. A waiting message has an empty `reason`.",
      "id:string key:string handler:string? sent_ms:integer holds:boolean reason:string data:string "
      "data_bytes:integer"},
     {"SettledMessages", "If there is a `cursor`, call again with it for the remaining messages.",

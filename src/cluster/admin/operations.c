@@ -40,11 +40,13 @@
     "Save even without a majority. The store supports this only over RESP."}
 #define PAGE {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 1, 48}
 #define STRAYS {"cursor", ADMIN_TEXT, false, "The cursor from the previous page.", 4, 1028}
-#define MESSAGE_ID(name, help) {name, ADMIN_HEX, false, help, 32, 32}
-#define FAILED_MESSAGES MESSAGE_ID("id", "The message."), \
-    {"all", ADMIN_BOOLEAN, false, "All failed messages, in place of one id."}, \
-    {"handler", ADMIN_TEXT, false, "With all, only those for this handler.", 1, 64}, \
-    MESSAGE_ID("cursor", "With all, the cursor from the previous call.")
+#define MESSAGE_PAGE {"handler", ADMIN_TEXT, false, "Only the messages for this handler.", 1, 64}, \
+    {"cursor", ADMIN_TEXT, false, "The cursor from the previous call.", 2, \
+     2 * (int64_t)PARTITION_FAILED_KEY_BYTES}
+#define WAITING {"waiting", ADMIN_BOOLEAN, false, \
+    "The messages that wait for a handler, in place of the failed ones."}
+#define CHOSEN_MESSAGES {"id", ADMIN_HEX, false, "The message.", 32, 32}, \
+    {"all", ADMIN_BOOLEAN, false, "All such messages, in place of one id."}, MESSAGE_PAGE
 #define METADATA \
     {"origin", ADMIN_TEXT, false, "Who proposes the write; stored in the log.", 0, 63}, \
     {"correlation_id", ADMIN_TEXT, false, "The request's ID, stored in the log.", 0, 63}, \
@@ -368,16 +370,17 @@ const struct admin_operation admin_operations[] = {
        2 * (int64_t)PARTITION_ROW_KEY_BYTES},
       {"limit", ADMIN_INTEGER, false, "The most rows; 50 by default.", 1,
        PARTITION_ROW_COUNT_MAX}}},
-    {"list-failed-messages", "GET", V1 "/outbox/failed", ADMIN, 200, "FailedMessages",
-     admin_list_failed_messages, "List a page of a service's failed messages, ordered by id.",
+    {"list-messages", "GET", V1 "/outbox/messages", ADMIN, 200, "Messages",
+     admin_list_failed_messages, "List a page of a service's failed or waiting messages.",
      LOCAL,
-     {MESSAGE_ID("cursor", "The cursor from the previous page."),
+     {WAITING, MESSAGE_PAGE,
       {"limit", ADMIN_INTEGER, false, "The most messages; 50 by default.", 1,
        PARTITION_FAILED_COUNT_MAX}}},
     {"retry-messages", "POST", V1 "/outbox/retry", ADMIN, 200, "SettledMessages",
-     admin_retry_messages, "Put failed messages back into their queues.", LOCAL, {FAILED_MESSAGES}},
+     admin_retry_messages, "Put failed messages back into their queues.", LOCAL, {CHOSEN_MESSAGES}},
     {"drop-messages", "POST", V1 "/outbox/drop", ADMIN, 200, "SettledMessages",
-     admin_drop_messages, "Delete failed messages permanently.", LOCAL, {FAILED_MESSAGES}},
+     admin_drop_messages, "Delete failed or waiting messages permanently.", LOCAL,
+     {CHOSEN_MESSAGES, WAITING}},
     {"list-slow-commands", "GET", V1 "/slow-commands", OBSERVER, 200, "SlowCommands",
      admin_list_slow_commands, "List all nodes' newest slow commands, without arguments."},
     {"list-contended-keys", "GET", V1 "/contended-keys", OBSERVER, 200, "ContendedKeys",

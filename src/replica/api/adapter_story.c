@@ -133,6 +133,9 @@ adapter_story_reply(uint64_t line, const struct table_guard *guard, const struct
     if (*is_told)
         return;
     *is_told = true;
+    char refusal[HEAD_BYTES];
+    if (typed_text_refusal(TYPED_TEXT(refusal), reply))
+        reply = bytes_borrow(refusal, strlen(refusal));
     if (guard->refused)
         story->tell("reply", line, reply.data, reply.count, "(a change was refused: %s)",
                     guard->refused);

@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/api/typed_text.h"
 
+#include <ctype.h>
 #include <endian.h>
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/text/utf8.h"
+#include "skein/error.h"
 #include "skein/struct.h"
 
 /* A longer string is no key, so a search does not undo its escapes. */
@@ -226,4 +228,50 @@ typed_text_request(struct typed_text *text, const struct typed_request *request)
         typed_text_word(text, request->digits);
     else
         put_quoted(text, request->key.data, request->key.count);
+}
+
+/* ---- refusals ---- */
+
+/* Removes @name and the integer after it from @text. **Returns** whether they were there. */
+static bool
+take_number(struct bytes *text, const char *name, int *out_number)
+{
+    size_t at = strlen(name);
+    if (text->count <= at || memcmp(text->data, name, at) != 0)
+        return false;
+    const bool is_negative = text->data[at] == '-';
+    int number = 0;
+    for (at += is_negative; at < text->count && isdigit(text->data[at]) && number < 1000000; at++)
+        number = number * 10 + (text->data[at] - '0');
+    *out_number = is_negative ? -number : number;
+    *text = bytes_borrow(text->data + at, text->count - at);
+    return true;
+}
+
+/* A failed message keeps only the beginning of a refusal, which no parser of JSON would accept.
+ * Both languages write its fields in this order. */
+bool
+typed_text_refusal(struct typed_text *text, struct bytes reply)
+{
+    static const char opening[] = ",\"text\":\"";
+    int code, status;
+    if (!take_number(&reply, "!{\"code\":", &code) ||
+        !take_number(&reply, ",\"status\":", &status) || reply.count < strlen(opening) ||
+        memcmp(reply.data, opening, strlen(opening)) != 0)
+        return false;
+    const uint8_t *first = reply.data + strlen(opening), *end = reply.data + reply.count, *at;
+    /* The escapes of controls stay, because the text would get them anyway. */
+    for (at = first; at < end && *at != '"'; at++) {
+        if (*at == '\\' && at + 1 < end && (at[1] == '"' || at[1] == '\\')) {
+            typed_text_put(text, bytes_borrow(first, (size_t)(at - first)));
+            first = ++at;
+        }
+    }
+    typed_text_put(text, bytes_borrow(first, (size_t)(at - first)));
+    char digits[24];
+    snprintf(digits, sizeof(digits), "status %d", status);
+    typed_text_word(text, at < end ? " (" : "... (");
+    typed_text_word(text, status != 0 ? digits : skein_error_name(code));
+    typed_text_word(text, ")");
+    return true;
 }

@@ -38,6 +38,10 @@ bool typed_request_parse(struct bytes bytes, struct typed_request *out_request);
 /* typed_text_request - what precedes the value of @request, such as: deposit "ann" */
 void typed_text_request(struct typed_text *text, const struct typed_request *request);
 
+/* typed_text_refusal - a machine's refusal, which may have been cut, such as: sold out (409)
+ * **Returns** false, and adds nothing, if @reply is none. */
+bool typed_text_refusal(struct typed_text *text, struct bytes reply);
+
 /* typed_next_row - take the next write or real removal from a list of changes that includes the
  * replaced rows. A removal gets the former value. */
 bool typed_next_row(struct wire_reader *in, struct table_change *out_change);

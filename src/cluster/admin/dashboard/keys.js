@@ -221,15 +221,16 @@ export async function openRows() {
 
 // ---- a service's failed messages ----
 
-const showFailed = pager("failed-list", "outbox/failed", ({ messages }) => {
+const showFailed = pager("failed-list", "outbox/messages", ({ messages }, { waiting }) => {
   byId("failed-list").replaceChildren(table(["ID", "Sent", "Key", "Handler", "Reason", "Data"], messages.map((one) => element("tr", "",
     ...[one.id, new Date(one.sent_ms).toLocaleString(), one.key, one.handler ?? DASH, one.reason, one.data].map(cell)))));
   byId("failed-list").hidden = !messages.length;
   if (messages.some((one) => one.holds)) return "A failed message of an export holds up the later ones of its key.";
-  return messages.length ? "" : "No message has failed.";
+  if (messages.length) return "";
+  return waiting === "true" ? "No message waits for a handler." : "No message has failed.";
 });
 
-export const openFailed = () => showFailed({});
+export const openFailed = () => showFailed({ waiting: byId("failed-search").elements.waiting.value });
 
 // The pattern goes too, because it may be the name of a key.
 export function forgetKeys() {
@@ -251,6 +252,7 @@ byId("search").elements.db.append(...Array.from({ length: 16 }, (_, db) => new O
 byId("search").elements.type.append(...Object.keys(TONES).map((type) => new Option(type)));
 for (const select of byId("search").querySelectorAll("select")) select.addEventListener("change", openKeys);
 byId("row-search").elements.table.addEventListener("change", openRows);
+byId("failed-search").elements.waiting.addEventListener("change", openFailed);
 for (const [id, open] of [["search", openKeys], ["row-search", openRows], ["failed-search", openFailed]]) {
   byId(id).addEventListener("submit", (event) => {
     event.preventDefault();

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What an operator sees of a service's messages, and does with those that have failed. */
+/* What an operator sees of a service's messages, and does with those that cannot be delivered. */
 #include <inttypes.h>
 
 #include "base/amount.h"
+#include "base/text/hex.h"
 #include "cluster/admin/internal.h"
 #include "cluster/partition/api/api_failed.h"
 #include "replica/api/typed_text.h"
@@ -35,8 +36,8 @@ void
 admin_report_outbox(const struct skein_admin *admin, struct node_report *report)
 {
     static const char delay_fix[] =
-        "see the node's log for a handler that fails, finish an upgrade, and run skein outbox for "
-        "a failed message that holds up an export";
+        "see the node's log for a handler that fails, finish an upgrade, or find the message at "
+        "fault with skein outbox, also with --waiting";
     struct admin_outbox sum;
     if (!admin->insight.measure_outbox)
         return;
@@ -64,27 +65,70 @@ admin_report_outbox(const struct skein_admin *admin, struct node_report *report)
                                       sum.failed_count == 1 ? "" : "s"));
 }
 
-/* ---- failed messages ---- */
+/* ---- failed and waiting messages ---- */
 
-/* **Returns** an empty page that begins at the argument @name, or NULL after failing the call. */
-static struct partition_failed *
-open_page(struct admin_call *call, const char *name, uint32_t count_max)
+static void
+close_page(struct partition_failed *page)
 {
-    const char *text = admin_text(call->args, name);
-    struct outbox_id from = {0};
+    partition_failed_deinit(page);
+    mem_free(page);
+}
+
+/* **Returns** an empty page of the rows that the call's arguments may select, or NULL after failing
+ * the call. A cursor is what follows the prefix of those rows in a key. */
+static struct partition_failed *
+open_page(struct admin_call *call, uint32_t count_max)
+{
+    const char *id_text = admin_text(call->args, "id"), *cursor = admin_text(call->args, "cursor");
+    const char *handler = admin_text(call->args, "handler");
+    const bool is_waiting = admin_is_true(call->args, "waiting");
+    struct outbox_id id;
     if (!call->admin->insight.measure_outbox || !call->subject.partitions) {
         admin_fail(call, 409, "unsupported", "only a service with an outbox has messages");
         return NULL;
     }
-    if (text[0] && !outbox_id_parse(text, &from)) {
-        admin_fail(call, 400, "invalid", "the %s must have 32 hexadecimal digits in lower case",
-                   name);
+    if (id_text[0] && !outbox_id_parse(id_text, &id)) {
+        admin_fail(call, 400, "invalid", "the id must have 32 hexadecimal digits in lower case");
         return NULL;
     }
     struct partition_failed *page = mem_zalloc(sizeof(*page));
     page->count_max = count_max;
-    page->from = from;
-    return page;
+    if (is_waiting && handler[0])
+        outbox_put_handler(&page->prefix, bytes_borrow(handler, strlen(handler)));
+    else
+        outbox_put_area(&page->prefix, is_waiting ? OUTBOX_OUTSIDE : OUTBOX_FAILED);
+    /* The key of a waiting message lacks its id, so that message must be searched for. */
+    if (id_text[0] && !is_waiting)
+        outbox_put_id(&page->prefix, id);
+    wire_put_raw(&page->from, page->prefix.data, page->prefix.count);
+    const size_t bytes = strlen(cursor) / 2;
+    if (cursor[2 * hex_read(cursor, wire_put_space(&page->from, bytes), bytes)] == '\0')
+        return page;
+    admin_fail(call, 400, "invalid", "the cursor is malformed; give that of the previous page");
+    close_page(page);
+    return NULL;
+}
+
+static json_t *
+cursor_of(const struct partition_failed *page)
+{
+    if (!page->has_more || page->from.count <= page->prefix.count)
+        return json_null();
+    return admin_json_hex(page->from.data + page->prefix.count,
+                          page->from.count - page->prefix.count);
+}
+
+static bool
+is_wanted(const struct admin_call *call, const struct outbox_message *message)
+{
+    const char *id = admin_text(call->args, "id"), *handler = admin_text(call->args, "handler");
+    char own[OUTBOX_ID_TEXT_BYTES];
+    if (message->area == OUTBOX_OUTSIDE && message->holds) /* it is only a placeholder */
+        return false;
+    if (id[0] && strcmp(id, outbox_id_format(message->id, own)) != 0)
+        return false;
+    return !handler[0] || (message->handler.count == strlen(handler) &&
+                           memcmp(message->handler.data, handler, strlen(handler)) == 0);
 }
 
 static void
@@ -104,11 +148,12 @@ id_of(struct outbox_id id)
 }
 
 static json_t *
-printable(struct bytes raw)
+printable(struct bytes raw, bool may_be_refusal)
 {
     char buffer[4 * PARTITION_FAILED_DATA_BYTES];
     struct typed_text *text = TYPED_TEXT(buffer);
-    typed_text_put(text, raw);
+    if (!may_be_refusal || !typed_text_refusal(text, raw))
+        typed_text_put(text, raw);
     return admin_json_bytes(text->data, text->count);
 }
 
@@ -120,18 +165,18 @@ describe(const struct failed_message *one, bool is_typed)
     if (is_typed) /* a command begins with its routing key, which its JSON has too */
         data = bytes_of_public(skein_key_skip(data.data, data.count));
     return json_pack("{s:o,s:o,s:o,s:I,s:b,s:o,s:o,s:I}", "id", id_of(message->id), "key",
-                     printable(message->from), "handler",
-                     message->handler.count ? printable(message->handler) : json_null(), "sent_ms",
-                     (json_int_t)message->sent_ms, "holds", message->holds, "reason",
-                     printable(message->reason), "data", printable(data), "data_bytes",
-                     (json_int_t)one->data_bytes);
+                     printable(message->from, false), "handler",
+                     message->handler.count ? printable(message->handler, false) : json_null(),
+                     "sent_ms", (json_int_t)message->sent_ms, "holds", message->holds, "reason",
+                     printable(message->reason, is_typed), "data", printable(data, false),
+                     "data_bytes", (json_int_t)one->data_bytes);
 }
 
 void
 admin_list_failed_messages(struct admin_call *call)
 {
     struct partition_failed *page =
-        open_page(call, "cursor", (uint32_t)admin_integer_or(call->args, "limit", PAGE_COUNT));
+        open_page(call, (uint32_t)admin_integer_or(call->args, "limit", PAGE_COUNT));
     if (!page)
         return;
     int rc = partition_read_failed(call->subject.partitions, page, call->deadline_ns);
@@ -139,40 +184,38 @@ admin_list_failed_messages(struct admin_call *call)
         fail(call, rc);
     } else {
         json_t *list = json_array();
-        for (uint32_t i = 0; i < page->count; i++)
-            json_array_append_new(list, describe(&page->list[i], admin_typed_machine(call->admin)));
-        admin_reply(call, json_pack("{s:o,s:o}", "messages", list, "cursor",
-                                    page->has_more ? id_of(page->from) : json_null()));
+        for (const struct failed_message *one = page->list; one < page->list + page->count; one++)
+            if (is_wanted(call, &one->message))
+                json_array_append_new(list, describe(one, admin_typed_machine(call->admin)));
+        admin_reply(call, json_pack("{s:o,s:o}", "messages", list, "cursor", cursor_of(page)));
     }
-    partition_failed_deinit(page);
-    mem_free(page);
+    close_page(page);
 }
 
-static bool
-is_wanted(const struct admin_call *call, const struct outbox_message *message)
+/* **Returns** what is wrong with the call's choice of messages, or NULL. */
+static const char *
+object_to_choice(const struct admin_call *call)
 {
-    const char *id = admin_text(call->args, "id"), *handler = admin_text(call->args, "handler");
-    char own[OUTBOX_ID_TEXT_BYTES];
-    if (id[0])
-        return strcmp(id, outbox_id_format(message->id, own)) == 0;
-    return !handler[0] || (message->handler.count == strlen(handler) &&
-                           memcmp(message->handler.data, handler, strlen(handler)) == 0);
+    const bool is_for_all = admin_is_true(call->args, "all");
+    if (is_for_all == (admin_text(call->args, "id")[0] != '\0'))
+        return "give either an id, or all=true";
+    if (is_for_all && admin_is_true(call->args, "waiting") && !admin_text(call->args, "handler")[0])
+        return "to drop all waiting messages, name their handler";
+    return NULL;
 }
 
-/* The ids only rise, so a message that fails again at once is not retried a second time. */
+/* The keys only rise, so a message that fails again at once is not retried a second time. */
 static void
 settle(struct admin_call *call, enum outbox_op op)
 {
     const bool has_id = admin_text(call->args, "id")[0];
     const uint64_t until_ns = skein_deadline_in(PAGE_NS);
-    struct partition_failed *page =
-        open_page(call, has_id ? "id" : "cursor", has_id ? 1 : PARTITION_FAILED_COUNT_MAX);
+    struct partition_failed *page = open_page(call, PARTITION_FAILED_COUNT_MAX);
     if (!page)
         return;
-    if (has_id == admin_is_true(call->args, "all") ||
-        (has_id && (admin_text(call->args, "handler")[0] || admin_text(call->args, "cursor")[0]))) {
-        admin_fail(call, 400, "invalid", "give either an id alone, or all=true");
-        mem_free(page);
+    if (object_to_choice(call)) {
+        admin_fail(call, 400, "invalid", "%s", object_to_choice(call));
+        close_page(page);
         return;
     }
     uint64_t count = 0;
@@ -184,18 +227,21 @@ settle(struct admin_call *call, enum outbox_op op)
         if (rc == 0)
             rc = partition_settle_failed(call->subject.partitions, page, op, &count,
                                          call->deadline_ns);
-        partition_failed_deinit(page);
-        page->has_more &= !has_id;
+        page->has_more &= !has_id || count == 0;
     } while (rc == 0 && page->has_more && skein_now_ns() < until_ns);
     if (rc < 0)
         fail(call, rc);
-    else if (has_id && count == 0)
-        admin_fail(call, 404, "not_found",
-                   "no failed message has this id; skein outbox lists them");
+    else if (has_id && count == 0 && !page->has_more)
+        admin_fail(call, 404, "not_found", "%s",
+                   admin_is_true(call->args, "waiting")
+                       ? "no message with this id waits for a handler; skein outbox --waiting "
+                         "lists them"
+                       : "no failed message has this id; skein outbox lists them, and takes "
+                         "--waiting for those that are still tried");
     else
-        admin_reply(call, json_pack("{s:I,s:o}", "count", (json_int_t)count, "cursor",
-                                    page->has_more ? id_of(page->from) : json_null()));
-    mem_free(page);
+        admin_reply(call,
+                    json_pack("{s:I,s:o}", "count", (json_int_t)count, "cursor", cursor_of(page)));
+    close_page(page);
 }
 
 void

@@ -14,21 +14,16 @@ partition_run_failed(struct adapted *adapted, struct bytes body, struct wire_wri
 {
     struct wire_reader in = wire_reader_of(body.data, body.count);
     uint32_t left = amount_min(wire_get_u32(&in), PARTITION_FAILED_COUNT_MAX + 1);
-    struct outbox_id from = {.number = wire_get_u64(&in)};
-    from.lineage = wire_get_u64(&in);
-    if (!wire_done(&in))
+    const struct bytes prefix = txn_get_list(&in), from = txn_get_list(&in);
+    if (!wire_done(&in) || !outbox_area_has_messages(outbox_area_of(prefix)))
         return;
     wire_put_u8(reply, COMMAND_FAILED);
     if (!adapter_has_outbox(adapted))
         return;
-    struct wire_writer key = {0}, value = {0};
+    struct wire_writer value = {0};
     struct outbox_cursor cursor;
     struct outbox_row row;
-    outbox_put_area(&key, OUTBOX_FAILED);
-    const size_t prefix_bytes = key.count;
-    outbox_put_id(&key, from);
-    outbox_cursor_open(&cursor, adapter_outbox_rows(adapted), bytes_borrow(key.data, prefix_bytes),
-                       txn_view(&key));
+    outbox_cursor_open(&cursor, adapter_outbox_rows(adapted), prefix, from);
     /* A query cannot yield, so it passes all the rows that a split is removing. */
     for (int rc; left > 0 && (rc = outbox_cursor_next(&cursor, &row)) != 0;) {
         if (rc < 0)
@@ -38,28 +33,29 @@ partition_run_failed(struct adapted *adapted, struct bytes body, struct wire_wri
         row.message.data.count = amount_min(row.message.data.count, PARTITION_FAILED_DATA_BYTES);
         value.count = 0;
         outbox_encode(&value, &row.message);
+        txn_put_list(reply, row.key.data, row.key.count);
         txn_put_list(reply, value.data, value.count);
     }
     outbox_cursor_close(&cursor);
-    wire_writer_deinit(&key);
     wire_writer_deinit(&value);
 }
 
 static int
-compare_ids(const void *a, const void *b)
+compare_keys(const void *a, const void *b)
 {
-    const struct outbox_id first = ((const struct failed_message *)a)->message.id,
-                           second = ((const struct failed_message *)b)->message.id;
-    if (first.number != second.number)
-        return first.number < second.number ? -1 : 1;
-    return (first.lineage > second.lineage) - (first.lineage < second.lineage);
+    const struct bytes first = ((const struct failed_message *)a)->key,
+                       second = ((const struct failed_message *)b)->key;
+    /* The parts of a key have their lengths, so no key is the beginning of another. */
+    return memcmp(first.data, second.data, amount_min(first.count, second.count));
 }
 
 static void
 keep_first(struct partition_failed *page, uint32_t count)
 {
-    for (; page->count > count; page->count--)
+    for (; page->count > count; page->count--) {
+        bytes_unref(&page->list[page->count - 1].key);
         bytes_unref(&page->list[page->count - 1].value);
+    }
 }
 
 /* One message more than the page is kept, which shows where the next page begins. */
@@ -72,11 +68,13 @@ merge(void *arg, struct bytes reply)
     for (uint32_t i = 0; i <= page->count_max && wire_left(&in) > 0 && !page->is_refused; i++) {
         struct failed_message *one = &page->list[page->count++];
         *one = (struct failed_message){.data_bytes = wire_get_u32(&in)};
-        const struct bytes value = txn_get_list(&in);
+        const struct bytes key = txn_get_list(&in), value = txn_get_list(&in);
+        one->key = bytes_copy(key.data, key.count);
         one->value = bytes_copy(value.data, value.count);
-        page->is_refused = in.failed || !outbox_decode(one->value, &one->message);
+        page->is_refused = in.failed || key.count == 0 || !outbox_decode(one->value, &one->message);
     }
-    qsort(page->list, page->count, sizeof(*page->list), compare_ids);
+    if (!page->is_refused)
+        qsort(page->list, page->count, sizeof(*page->list), compare_keys);
     keep_first(page, page->count_max + 1);
 }
 
@@ -85,19 +83,23 @@ partition_read_failed(struct partition_shard *shard, struct partition_failed *pa
                       uint64_t deadline_ns)
 {
     struct wire_writer query = {0};
-    skein_assert(page->count == 0 && page->count_max <= PARTITION_FAILED_COUNT_MAX);
+    skein_assert(page->count_max <= PARTITION_FAILED_COUNT_MAX);
+    keep_first(page, 0);
     wire_put_u8(&query, COMMAND_FAILED);
     wire_put_u32(&query, page->count_max + 1);
-    wire_put_u64(&query, page->from.number);
-    wire_put_u64(&query, page->from.lineage);
+    txn_put_list(&query, page->prefix.data, page->prefix.count);
+    txn_put_list(&query, page->from.data, page->from.count);
     struct replica_call call = {.kind = REPLICA_READ,
                                 .command = bytes_copy(query.data, query.count)};
     wire_writer_deinit(&query);
     int rc = partition_route_all(shard, &call, merge, page, deadline_ns);
     bytes_unref(&call.command);
     page->has_more = page->count > page->count_max;
-    if (page->has_more)
-        page->from = page->list[page->count_max].message.id;
+    if (page->has_more) {
+        const struct bytes next = page->list[page->count_max].key;
+        page->from.count = 0;
+        wire_put_raw(&page->from, next.data, next.count);
+    }
     keep_first(page, page->count_max);
     return rc == 0 && page->is_refused ? -SKEIN_EFORMAT : rc;
 }
@@ -106,6 +108,8 @@ void
 partition_failed_deinit(struct partition_failed *page)
 {
     keep_first(page, 0);
+    wire_writer_deinit(&page->prefix);
+    wire_writer_deinit(&page->from);
 }
 
 /* ---- retrying and dropping ---- */
@@ -125,16 +129,11 @@ static void
 put_share(const struct partition_errand *errand, struct wire_writer *out)
 {
     const struct order *order = errand->arg;
-    struct wire_writer key = {0};
     partition_outbox_begin_settle(out, (struct outbox_cause){0});
-    for (uint32_t i = 0; i < order->page->count; i++) {
-        if (!is_share(&order->page->list[i], errand->slots))
-            continue;
-        key.count = 0;
-        outbox_put_key(&key, &order->page->list[i].message);
-        partition_outbox_put_settlement(out, (struct outbox_settlement){order->op, txn_view(&key)});
-    }
-    wire_writer_deinit(&key);
+    for (uint32_t i = 0; i < order->page->count; i++)
+        if (is_share(&order->page->list[i], errand->slots))
+            partition_outbox_put_settlement(
+                out, (struct outbox_settlement){order->op, order->page->list[i].key});
 }
 
 int

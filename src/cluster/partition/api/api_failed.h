@@ -5,26 +5,29 @@
 #include "cluster/partition/api/api_outbox.h"
 
 /*
- * An operator's access to the messages that have failed. Each partition answers this query with its
- * first such messages, from an id on:
+ * An operator's access to the messages that have failed, and to those that wait for a handler whose
+ * attempts may keep failing. Each partition answers this query with the first such rows that have a
+ * prefix, from a key on:
  *
- *   u8 COMMAND_FAILED | u32 count | u64 number | u64 lineage
- *     -> u8 COMMAND_FAILED | (u32 the length of its data | list with a message)*
+ *   u8 COMMAND_FAILED | u32 count | list with the prefix | list with the key
+ *     -> u8 COMMAND_FAILED | (u32 the length of its data | list with a key | list with a message)*
  */
 
 #define PARTITION_FAILED_COUNT_MAX 200u
 #define PARTITION_FAILED_DATA_BYTES 1024u /* longer data is cut */
+#define PARTITION_FAILED_KEY_BYTES 4200u  /* no key of a message's row is longer */
 
 struct partition_shard;
 
-/* A page of the failed messages of all partitions, ordered by id. */
+/* A page of the messages of all partitions, in the order of their rows. */
 struct partition_failed {
     uint32_t count_max;
-    struct outbox_id from; /* where the page begins, and then the next page */
+    struct wire_writer prefix; /* within OUTBOX_FAILED or OUTBOX_OUTSIDE */
+    struct wire_writer from;   /* the key at which the page begins, and then the next page */
 
-    /* The results, which begin as zeros. */
+    /* The results, which begin as zeros. They include the placeholders of exports. */
     struct failed_message {
-        struct bytes value;
+        struct bytes key, value;
         struct outbox_message message; /* points into `value` */
         uint32_t data_bytes;           /* before the cut */
         bool is_selected;              /* by the caller, for partition_settle_failed */
@@ -36,7 +39,8 @@ struct partition_failed {
 /* partition_run_failed - answer a COMMAND_FAILED, without its first byte. */
 void partition_run_failed(struct adapted *adapted, struct bytes body, struct wire_writer *reply);
 
-/* partition_read_failed - fill @page. Call partition_failed_deinit in any case.
+/* partition_read_failed - fill @page, in place of its last results. Call
+ * partition_failed_deinit in the end.
  * **Returns** as partition_route_all; -SKEIN_EFORMAT while a partition's nodes are too old. */
 int partition_read_failed(struct partition_shard *shard, struct partition_failed *page,
                           uint64_t deadline_ns) SKEIN_MUST_CHECK;

@@ -308,6 +308,8 @@ static void
 drop(struct outbox_rows *rows, const struct outbox_message *message)
 {
     outbox_remove(rows, message);
+    if (message->area == OUTBOX_OUTSIDE) /* the operator has given it up */
+        outbox_audit(rows, AUDIT_OUTBOX_FAILED, message);
     outbox_audit(rows, AUDIT_OUTBOX_DROPPED, message);
     if (!message->holds)
         return;
@@ -358,7 +360,7 @@ settle_message(struct adapted *adapted, struct outbox_rows *rows,
         fail(rows, *message, settlement);
     else if (op == OUTBOX_OP_RETRY && message->area == OUTBOX_FAILED)
         retry(rows, *message);
-    else if (op == OUTBOX_OP_DROP && message->area == OUTBOX_FAILED)
+    else if (op == OUTBOX_OP_DROP && (is_outside || message->area == OUTBOX_FAILED))
         drop(rows, message);
     else if (op == OUTBOX_OP_DUE && message->area == OUTBOX_LATER && message->due_ms <= time_ms)
         release(rows, *message);

@@ -42,9 +42,8 @@ enum outbox_op {
     /* The key is of a row in OUTSIDE, which moves to FAILED. The bytes are the reason. If the
      * number is 1, the message keeps its place in the queue (outbox_message.holds). */
     OUTBOX_OP_FAIL,
-    /* For these two, the key is of a row in FAILED. */
-    OUTBOX_OP_RETRY,
-    OUTBOX_OP_DROP,
+    OUTBOX_OP_RETRY,   /* the key is of a row in FAILED */
+    OUTBOX_OP_DROP,    /* the key is of a row in FAILED or OUTSIDE */
     OUTBOX_OP_DUE,     /* the key is of a row in LATER, which joins its queue if it is due */
     OUTBOX_OP_PRESSURE /* the number is the new outbox_pressure */
 };
