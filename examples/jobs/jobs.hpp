@@ -10,7 +10,7 @@
 #define JOBS_HPP
 #include <skein/node.hpp>
 
-using std::optional, std::string, std::tuple;
+using std::optional, std::string;
 
 struct Job {
     string queue, id, payload;
@@ -79,6 +79,30 @@ struct List {
     SKEIN_FIELDS(queue, after_id)
 };
 
+// The keys of rows. Their parts have names, so a node refuses a version that has swapped two.
+struct JobKey {
+    string queue, id;
+    SKEIN_FIELDS(queue, id)
+};
+
+struct ReadyKey {
+    string queue;
+    int64_t rank; // the negative priority
+    uint64_t serial;
+    SKEIN_FIELDS(queue, rank, serial)
+};
+
+struct HeldKey {
+    string queue, worker;
+    SKEIN_FIELDS(queue, worker)
+};
+
+struct TimerKey {
+    uint64_t due_ms;
+    string queue, id;
+    SKEIN_FIELDS(due_ms, queue, id)
+};
+
 struct Jobs : skein::machine<Change> {
     static constexpr const char *name = "jobs";
     static constexpr uint16_t edition = 2, outbox_edition = 2;
@@ -91,11 +115,11 @@ struct Jobs : skein::machine<Change> {
     {
         return request.queue;
     }
-    skein::table<tuple<string, string>, Job> jobs{this, "jobs"};
+    skein::table<JobKey, Job> jobs{this, "jobs"};
     skein::table<string, uint64_t> serials{this, "serials"};
     // These give the ids of jobs: by priority and age, and by worker.
-    skein::table<tuple<string, int64_t, uint64_t>, string> ready{this, "ready"};
-    skein::table<tuple<string, string>, string> held{this, "held"};
+    skein::table<ReadyKey, string> ready{this, "ready"};
+    skein::table<HeldKey, string> held{this, "held"};
     skein::outbox<Jobs> outbox;
 
     Answer apply(const Submit &submit)
@@ -176,12 +200,12 @@ struct Jobs : skein::machine<Change> {
 
     // Edition 1 had no messages, and listed the jobs by their deadlines instead. Its rule still
     // serves while an older node runs, and when its log is replayed.
-    skein::table<tuple<uint64_t, string, string>, skein::none, 1> timers{this, "timers"};
+    skein::table<TimerKey, skein::none, 1> timers{this, "timers"};
 
     uint64_t next_timer_ms() const
     {
         auto first = edition_in_force() < 2 ? timers.first() : std::nullopt;
-        return first ? std::get<0>(first->first) : UINT64_MAX;
+        return first ? first->first.due_ms : UINT64_MAX;
     }
 
     void on_timer()

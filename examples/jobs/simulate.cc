@@ -42,11 +42,11 @@ struct Partitions {
 
 // What the clients have been told, and what therefore must stay true until a restore.
 struct Facts {
-    std::set<tuple<string, string>> submitted;             // queue and id
+    std::set<std::tuple<string, string>> submitted;             // queue and id
     std::map<string, string> results;                      // by id
-    std::map<tuple<string, uint32_t>, string> holders;     // by id and attempt
-    std::map<tuple<string, uint64_t>, string> changes;     // by queue and serial
-    std::map<tuple<string, uint64_t>, string> last_states; // by id and serial
+    std::map<std::tuple<string, uint32_t>, string> holders;     // by id and attempt
+    std::map<std::tuple<string, uint64_t>, string> changes;     // by queue and serial
+    std::map<std::tuple<string, uint64_t>, string> last_states; // by id and serial
 };
 
 struct Follower {

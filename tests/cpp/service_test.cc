@@ -536,6 +536,19 @@ void the_parts_of_a_key_keep_their_order(site &own)
     own.close();
 }
 
+void a_tuple_keeps_the_order_of_its_types(site &own)
+{
+    skein::service<Rekeyed<std::tuple<int64_t, uint64_t>>> stored;
+    skein::service<Rekeyed<std::tuple<uint64_t, int64_t>>> swapped;
+    EXPECT(own.open(stored.options, 1) == "");
+    skein::node<first>(own.node).write(Clear{});
+    EXPECT(has(own.open(swapped.options, 1), "keep the order"));
+    EXPECT(skein_file_unlink("a/versions", 0) == 0);
+    EXPECT(own.open(swapped.options, 1) != "");
+    EXPECT(own.open(stored.options, 1) == "");
+    own.close();
+}
+
 // Without the file `versions`, as after a restore, the stored field itself stops the older program.
 void an_unknown_field_halts_the_replica(site &own)
 {
@@ -903,6 +916,7 @@ int main(int, char **argv)
     passes(a_misreading_version_is_refused);
     passes(a_snapshot_with_other_tables_is_refused);
     passes(the_parts_of_a_key_keep_their_order);
+    passes(a_tuple_keeps_the_order_of_its_types);
     passes(routes_and_messages_reach_the_machine);
     passes(sockets_carry_values);
     passes(records_follow_a_cursor);

@@ -12,6 +12,7 @@
 #include "cluster/admin/schema.h"
 #include "node/machine.h"
 #include "replica/api/adapter.h"
+#include "replica/api/typed_text.h"
 #include "skein/feed.h"
 #include "skein/sim_http.h"
 #include "tests/node/sites.h"
@@ -697,7 +698,8 @@ the_parts_of_a_key_keep_their_order(void **state)
     assert_true(schema_reads(schemas[0], schemas[0], why));
     assert_false(schema_reads(schemas[1], schemas[0], why));
     assert_string_equal(
-        why, "part.owed.from was \"at 0\" and is now \"at 1\"; keep the order of a key's parts");
+        why, "part.owed.from was \"at 0\" and is now \"at 1\"; keep the order and the types of a "
+             "key's parts");
     struct wire_writer names = {0};
     assert_int_equal(read_head(1, &names), -SKEIN_EEOF);
     assert_int_equal(read_head(0, &names), 0);
@@ -708,17 +710,67 @@ the_parts_of_a_key_keep_their_order(void **state)
     skein_typed_deinit(&setups[1]);
 }
 
+/* A tuple in C++ has no names. **Returns** whether @own opens a snapshot of @stored. */
+static bool
+reads_tuple(const char *own, const char *stored)
+{
+    char schemas[2][200], why[SKEIN_WHY_BYTES_MAX];
+    struct wire_writer lines = {0};
+    for (size_t i = 0; i < 2; i++) {
+        const char *types = i == 0 ? own : stored;
+        snprintf(schemas[i], sizeof(*schemas), "table.t.key.0 %.*s\ntable.t.key.1%s\n",
+                 (int)strcspn(types, " "), types, strchr(types, ' '));
+    }
+    schema_put_key_names(bytes_borrow(schemas[1], strlen(schemas[1])), &lines);
+    bool reads = schema_reads_keys(bytes_borrow(schemas[0], strlen(schemas[0])),
+                                   bytes_borrow(lines.data, lines.count), why);
+    wire_writer_deinit(&lines);
+    assert_true(reads || strstr(why, "keep the order"));
+    return reads;
+}
+
+static void
+integers_without_names_keep_their_order(void **state)
+{
+    assert_false(reads_tuple("uint64 int64", "int64 uint64"));
+    assert_false(reads_tuple("uint64 uint32", "uint32 uint64"));
+    assert_true(reads_tuple("int64 uint64", "int64 uint64"));
+    /* Either version of a rolling upgrade may have written the snapshot. */
+    assert_true(reads_tuple("uint32 uint64", "uint16 uint64"));
+    assert_true(reads_tuple("uint16 uint64", "uint32 uint64"));
+}
+
+static void
+a_refusal_is_shown_as_text_even_if_it_is_cut(void **state)
+{
+    static const char *const cases[][2] = {
+        {"!{\"code\":0,\"status\":409,\"text\":\"no \\\"a\\\\\\n\",\"field\":\"\"}",
+         "no \"a\\\\n (status 409)"},
+        {"!{\"code\":-2,\"status\":0,\"text\":\"\033[2J is lon", "\\u001b[2J is lon... (ENOENT)"},
+        {"!{\"code\":0,\"status\":409,\"te", ""},
+        {"closed", ""}};
+    for (size_t i = 0; i < BASE_COUNT_OF(cases); i++) {
+        char text[64];
+        const struct bytes reply = bytes_borrow(cases[i][0], strlen(cases[i][0]));
+        assert_int_equal(typed_text_refusal(TYPED_TEXT(text), reply), cases[i][1][0] != '\0');
+        assert_string_equal(text, cases[i][1]);
+    }
+}
+
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(a_wrong_machine_does_not_start),
-                                       cmocka_unit_test(a_result_is_a_routed_command),
-                                       cmocka_unit_test(the_schema_has_capacities_and_enumerators),
-                                       cmocka_unit_test(the_parts_of_a_key_keep_their_order),
-                                       cmocka_unit_test(keys_have_fixed_bytes),
-                                       cmocka_unit_test(one_node_serves_requests),
-                                       cmocka_unit_test(a_listing_keeps_only_one_page),
-                                       cmocka_unit_test(a_feed_has_the_changed_rows),
-                                       cmocka_unit_test(requests_wait_for_an_older_node)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_wrong_machine_does_not_start),
+        cmocka_unit_test(a_result_is_a_routed_command),
+        cmocka_unit_test(the_schema_has_capacities_and_enumerators),
+        cmocka_unit_test(the_parts_of_a_key_keep_their_order),
+        cmocka_unit_test(integers_without_names_keep_their_order),
+        cmocka_unit_test(a_refusal_is_shown_as_text_even_if_it_is_cut),
+        cmocka_unit_test(keys_have_fixed_bytes),
+        cmocka_unit_test(one_node_serves_requests),
+        cmocka_unit_test(a_listing_keeps_only_one_page),
+        cmocka_unit_test(a_feed_has_the_changed_rows),
+        cmocka_unit_test(requests_wait_for_an_older_node)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -155,6 +155,13 @@ names_key_part(struct bytes path)
     return take_prefix(&path, "part.");
 }
 
+static bool
+is_key_part(struct bytes path)
+{
+    return take_prefix(&path, "table.") && take_until(&path, '.').count > 0 &&
+           take_prefix(&path, "key.");
+}
+
 static struct bytes
 parent_of(struct bytes path)
 {
@@ -175,8 +182,9 @@ reads_line(struct bytes own, const struct line *old, char out_why[SKEIN_WHY_BYTE
         return true;
     snprintf(out_why, SKEIN_WHY_BYTES_MAX, "%.*s was \"%.*s\" and is now \"%.*s\"; %s",
              SHOWN(old->path), SHOWN(old->declared), SHOWN(new.declared),
-             names_key_part(old->path) ? "keep the order of a key's parts"
-                                       : "keep the type, and add a new name");
+             names_key_part(old->path) || is_key_part(old->path)
+                 ? "keep the order and the types of a key's parts"
+                 : "keep the type, and add a new name");
     return false;
 }
 
@@ -202,12 +210,30 @@ schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY_BYTE
 
 /* ---- the keys of rows ---- */
 
+static bool
+is_integer_part(const struct line *line)
+{
+    return range_of(line->type).above > 0 && is_key_part(line->path);
+}
+
+/* All integers look alike in a row's key, but their types tell them apart even without names. */
+static bool
+differs_from_other_part(struct bytes schema, const struct line *part)
+{
+    for (struct line other; is_integer_part(part) && take_line(&schema, &other);)
+        if (is_equal(parent_of(other.path), parent_of(part->path)) && is_integer_part(&other) &&
+            !is_equal(other.type, part->type))
+            return true;
+    return false;
+}
+
 void
 schema_put_key_names(struct bytes schema, struct wire_writer *out)
 {
     const uint8_t *begin = schema.data;
+    const struct bytes whole = schema;
     for (struct line line; take_line(&schema, &line); begin = schema.data)
-        if (names_key_part(line.path))
+        if (names_key_part(line.path) || differs_from_other_part(whole, &line))
             wire_put_raw(out, begin, (size_t)(schema.data - begin));
 }
 
@@ -220,15 +246,23 @@ has_line_within(struct bytes schema, struct bytes parent)
     return false;
 }
 
-/* In a rolling upgrade, an older node gets the snapshots of a version that has added a table, or
- * has given a tuple's parts names. */
+/* In a rolling upgrade, an older node gets the snapshots of a version that has added a table, has
+ * given a tuple's parts names, or has widened integers. Only a swap widens some and narrows others.
+ */
 bool
 schema_reads_keys(struct bytes own, struct bytes key_names, char out_why[SKEIN_WHY_BYTES_MAX])
 {
-    for (struct line old; take_line(&key_names, &old);)
-        if (has_line_within(own, parent_of(old.path)) && !reads_line(own, &old, out_why))
-            return false;
-    return true;
+    bool may_be_newer = true, may_be_older = true;
+    for (struct line old, new; take_line(&key_names, &old);) {
+        if (names_key_part(old.path)) {
+            if (has_line_within(own, parent_of(old.path)) && !reads_line(own, &old, out_why))
+                return false;
+        } else if (find(own, old.path, &new)) {
+            may_be_newer &= reads_line(own, &old, out_why);
+            may_be_older &= type_reads(old.type, new.type);
+        }
+    }
+    return may_be_newer || may_be_older;
 }
 
 static bool

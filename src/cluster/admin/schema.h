@@ -18,11 +18,11 @@ bool schema_reads(struct bytes own, struct bytes earlier, char out_why[SKEIN_WHY
 struct skein_table;
 struct wire_writer;
 
-/* schema_put_key_names - append the lines of @schema that name the parts of keys. Rows do not show
- * the order of those, so these lines travel with the rows. */
+/* schema_put_key_names - append the lines of @schema that tell similar parts of a key apart, by
+ * their names or their types. Rows do not show their order, so these lines travel with the rows. */
 void schema_put_key_names(struct bytes schema, struct wire_writer *out);
 
-/* schema_reads_keys - like schema_reads for such lines, of the tables whose parts @own names. */
+/* schema_reads_keys - like schema_reads for such lines, of the tables that @own has too. */
 bool schema_reads_keys(struct bytes own, struct bytes key_names, char out_why[SKEIN_WHY_BYTES_MAX]);
 
 /* schema_check_tables - check that a program with @schema would find the rows of @table. It looks
