@@ -15,6 +15,13 @@
 struct trip {
     struct skein_list migrations;
     uint64_t outbox_bytes_max;
+    struct kv_crossing crossing;
+};
+
+/* The way back, for what the other shard has not sent. */
+struct return_trip {
+    struct kv_migration *migration;
+    struct kv_crossing crossing;
 };
 
 /* ---- the other shard ---- */
@@ -26,11 +33,22 @@ unload(void *arg)
     list_for_each (link, &trip->migrations) {
         struct kv_migration *migration = LIST_ENTRY(link, struct kv_migration, push.link);
         migration->copy.server->pubsub.outbox_bytes_max = trip->outbox_bytes_max;
-        kv_outgoing_unpack(&migration->push.arrived, &migration->push.in_transit);
+        kv_crossing_unpack(&trip->crossing, &migration->push.in_transit);
+        kv_outgoing_join(&migration->push.arrived, &migration->push.in_transit);
         /* The copy may not have begun yet, or have ended. */
         if (migration->push.is_taking)
             kv_conn_push_take(&migration->copy, &migration->push.arrived);
     }
+    kv_crossing_deinit(&trip->crossing);
+    return 0;
+}
+
+static int64_t
+load_unsent(void *arg)
+{
+    struct return_trip *trip = arg;
+    kv_outgoing_join(&trip->migration->push.unsent, &trip->migration->push.arrived);
+    kv_crossing_pack(&trip->crossing, &trip->migration->push.unsent);
     return 0;
 }
 
@@ -57,7 +75,7 @@ kv_conn_serve_listener(struct kv_conn *conn)
 static void
 make_trip(struct kv_push_forwarder *push_forwarder)
 {
-    struct trip trip;
+    struct trip trip = {0};
     struct skein_list *link;
     list_init(&trip.migrations);
     while ((link = list_pop_front(&push_forwarder->migrations))) {
@@ -66,8 +84,8 @@ make_trip(struct kv_push_forwarder *push_forwarder)
                      migration->shard == push_forwarder->shard);
         trip.outbox_bytes_max = migration->conn->server->pubsub.outbox_bytes_max;
         migration->push.is_in_transit = true;
-        struct kv_outgoing pushes = kv_conn_push_yield(migration->conn);
-        migration->push.in_transit = kv_outgoing_pack(&pushes);
+        migration->push.in_transit = kv_conn_push_yield(migration->conn);
+        kv_crossing_pack(&trip.crossing, &migration->push.in_transit);
         list_push_back(&trip.migrations, link);
     }
     partition_on_shard(push_forwarder->shard, unload, &trip);
@@ -123,6 +141,13 @@ kv_migration_take_back_pushes(struct kv_migration *migration)
         (void)!skein_wait(&migration->wake, SKEIN_NEVER);
     if (migration->push.is_queued)
         list_remove(&migration->push.link);
+    /* Other subscribers on that shard may share these messages, so only it can count them. */
+    if (migration->push.unsent.views.bytes + migration->push.arrived.views.bytes > 0) {
+        struct return_trip trip = {migration};
+        partition_on_shard(migration->shard, load_unsent, &trip);
+        kv_crossing_unpack(&trip.crossing, &migration->push.unsent);
+        kv_crossing_deinit(&trip.crossing);
+    }
     struct kv_outgoing newest = kv_conn_push_yield(conn);
     kv_outgoing_join(&migration->push.unsent, &migration->push.arrived);
     kv_outgoing_join(&migration->push.unsent, &newest);

@@ -219,17 +219,21 @@ migrating(void **state)
 
 struct crossing {
     struct check check;
-    struct kv_outgoing_parcels parcels;
-    struct kv_outgoing unsent;
+    struct kv_crossing there, back;
+    struct kv_outgoing pushes[2];
 };
 
-/* The other shard sends a part, and leaves the rest for shard 0. */
+/* The other shard sends all of the first client's pushes, and a part of the second's. */
 static int64_t
 send_part(void *arg)
 {
     struct crossing *crossing = arg;
-    kv_outgoing_unpack(&crossing->unsent, &crossing->parcels);
-    skein_chain_drop(&crossing->unsent.views, 4);
+    kv_crossing_unpack(&crossing->there, &crossing->pushes[0]);
+    kv_crossing_unpack(&crossing->there, &crossing->pushes[1]);
+    kv_crossing_deinit(&crossing->there);
+    skein_chain_drop(&crossing->pushes[1].views, 6);
+    kv_crossing_pack(&crossing->back, &crossing->pushes[1]);
+    kv_outgoing_deinit(&crossing->pushes[0]);
     return 0;
 }
 
@@ -238,19 +242,23 @@ crossing_main(void *arg)
 {
     struct crossing *crossing = arg;
     struct bytes shared = bytes_copy("abc", 3);
-    struct kv_outgoing *pushes = &crossing->unsent;
+    struct kv_outgoing *pushes = NULL;
     char got[16] = "";
-    for (const char *head = "123"; *head; head++) {
-        wire_put_raw(&pushes->tail, head, 1);
-        kv_outgoing_add(pushes, bytes_ref(shared));
+    for (size_t i = 0; i < 2; i++) {
+        pushes = &crossing->pushes[i];
+        for (const char *head = "123"; *head; head++) {
+            wire_put_raw(&pushes->tail, head, 1);
+            kv_outgoing_add(pushes, bytes_ref(shared));
+        }
+        wire_put_raw(&pushes->tail, "4", 1);
+        kv_crossing_pack(&crossing->there, pushes);
     }
-    wire_put_raw(&pushes->tail, "4", 1);
-    for (int trip = 0; trip < 2; trip++) {
-        crossing->parcels = kv_outgoing_pack(pushes);
-        CHECK(&crossing->check, skein_call(1, send_part, crossing, SKEIN_NEVER) == 0);
-    }
-    CHECK(&crossing->check, skein_chain_peek(&pushes->views, 0, got, sizeof(got)) == 4);
-    CHECK(&crossing->check, strcmp(got, "3abc") == 0 && pushes->tail.count == 1);
+    CHECK(&crossing->check, shared.buf->refs == 2);
+    CHECK(&crossing->check, skein_call(1, send_part, crossing, SKEIN_NEVER) == 0);
+    kv_crossing_unpack(&crossing->back, pushes);
+    kv_crossing_deinit(&crossing->back);
+    CHECK(&crossing->check, skein_chain_peek(&pushes->views, 0, got, sizeof(got)) == 6);
+    CHECK(&crossing->check, strcmp(got, "bc3abc") == 0 && pushes->tail.count == 1);
     kv_outgoing_deinit(pushes);
     uint64_t deadline_ns = skein_deadline_in(UINT64_C(60000000000));
     while (shared.buf->refs > 1 && skein_now_ns() < deadline_ns)

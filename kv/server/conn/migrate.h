@@ -25,10 +25,10 @@ struct kv_migration {
     struct skein_waitq wake;
 
     struct {
-        struct skein_list link;                /* at the push forwarder */
-        bool is_queued, is_in_transit;         /* shard 0's */
-        struct kv_outgoing_parcels in_transit; /* the push forwarder's */
-        bool is_taking;                        /* the rest is the other shard's */
+        struct skein_list link;        /* at the push forwarder */
+        bool is_queued, is_in_transit; /* shard 0's */
+        struct kv_outgoing in_transit; /* the push forwarder's */
+        bool is_taking;                /* the rest is the other shard's */
         struct kv_outgoing arrived, unsent;
     } push; /* conn_migrate_push.c */
 };

@@ -52,35 +52,89 @@ kv_outgoing_deinit(struct kv_outgoing *out)
     out->has_gap = false;
 }
 
-struct kv_outgoing_parcels
-kv_outgoing_pack(struct kv_outgoing *out)
+/* ---- to another shard ---- */
+
+/* A buffer with several references. Any other simply moves, with its only reference. */
+struct shared_buffer {
+    struct skein_list link;
+    uint64_t address;            /* on the shard that it leaves, by which packed views name it */
+    struct skein_parcel *parcel; /* NULL once it is unpacked */
+    struct skein_bytes unpacked;
+};
+
+static struct shared_buffer *
+find_shared(const struct kv_crossing *crossing, const struct skein_bytes *view)
 {
-    size_t count = out->views.view_count;
-    struct kv_outgoing_parcels packed = {.rest = {.tail = out->tail, .has_gap = out->has_gap}};
-    if (count > 0)
-        packed.parcels = mem_try_alloc(count * sizeof(struct skein_parcel *));
-    while (packed.parcels && packed.count < count &&
-           (packed.parcels[packed.count] = skein_bytes_pack(view_at(out, packed.count))))
-        packed.count++;
-    packed.rest.has_gap |= packed.count < count;
-    out->tail = (struct wire_writer){0};
+    return hash_table_find(&crossing->buffers, (uintptr_t)view->buf, NULL);
+}
+
+static bool
+add_shared(struct kv_crossing *crossing, const struct skein_bytes *view)
+{
+    struct skein_bytes own = skein_bytes_ref(*view);
+    struct skein_parcel *parcel = skein_bytes_pack(&own);
+    if (!parcel) {
+        skein_bytes_unref(&own);
+        return false;
+    }
+    struct shared_buffer *shared = mem_alloc(sizeof(*shared));
+    *shared = (struct shared_buffer){.address = (uintptr_t)view->buf, .parcel = parcel};
+    if (crossing->buffers.count == 0)
+        crossing->buffers = HASH_TABLE_OF(struct shared_buffer, link, address, 0);
+    hash_table_add(&crossing->buffers, shared);
+    return true;
+}
+
+static void
+leave_gap(struct kv_outgoing *out)
+{
     kv_outgoing_deinit(out);
-    return packed;
+    out->has_gap = true;
 }
 
 void
-kv_outgoing_unpack(struct kv_outgoing *out, struct kv_outgoing_parcels *packed)
+kv_crossing_pack(struct kv_crossing *crossing, struct kv_outgoing *out)
 {
-    for (size_t i = 0; i < packed->count; i++) {
-        struct skein_bytes view;
-        if (skein_bytes_unpack(packed->parcels[i], &view) == 0) {
-            kv_outgoing_add(out, bytes_of_public(view));
-        } else {
-            skein_parcel_drop(packed->parcels[i]);
-            out->has_gap = true;
+    for (size_t i = 0; i < out->views.view_count; i++) {
+        const struct skein_bytes *view = view_at(out, i);
+        if (view->buf->refs > 1 && !find_shared(crossing, view) && !add_shared(crossing, view)) {
+            leave_gap(out);
+            return;
         }
     }
-    kv_outgoing_join(out, &packed->rest);
-    mem_free(packed->parcels);
-    *packed = (struct kv_outgoing_parcels){0};
+    /* The parcels keep those buffers alive from here on. */
+    for (size_t i = 0; i < out->views.view_count; i++) {
+        struct skein_bytes view = *view_at(out, i);
+        if (view.buf->refs > 1)
+            skein_bytes_unref(&view);
+    }
+}
+
+void
+kv_crossing_unpack(struct kv_crossing *crossing, struct kv_outgoing *out)
+{
+    bool is_whole = true;
+    for (size_t i = 0; i < out->views.view_count; i++) {
+        struct shared_buffer *shared = find_shared(crossing, view_at(out, i));
+        if (!shared)
+            continue;
+        if (shared->parcel && skein_bytes_unpack(shared->parcel, &shared->unpacked) == 0)
+            shared->parcel = NULL;
+        is_whole &= !shared->parcel;
+        view_at(out, i)->buf = skein_bytes_ref(shared->unpacked).buf;
+    }
+    if (!is_whole)
+        leave_gap(out);
+}
+
+void
+kv_crossing_deinit(struct kv_crossing *crossing)
+{
+    hash_table_for_each (struct shared_buffer, shared, &crossing->buffers) {
+        hash_table_remove(&crossing->buffers, shared);
+        skein_parcel_drop(shared->parcel);
+        skein_bytes_unref(&shared->unpacked);
+        mem_free(shared);
+    }
+    hash_table_deinit(&crossing->buffers);
 }

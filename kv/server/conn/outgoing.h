@@ -3,6 +3,7 @@
 #define KV_CONN_OUTGOING_H
 
 #include "base/bytes.h"
+#include "base/hash/table.h"
 #include "base/wire.h"
 
 /*
@@ -31,16 +32,20 @@ void kv_outgoing_add(struct kv_outgoing *out, struct bytes view);
 void kv_outgoing_join(struct kv_outgoing *out, struct kv_outgoing *next);
 void kv_outgoing_deinit(struct kv_outgoing *out);
 
-/* A kv_outgoing on its way to another shard, whose references must be counted at home. */
-struct kv_outgoing_parcels {
-    struct skein_parcel **parcels;
-    size_t count;
-    struct kv_outgoing rest;
+/*
+ * Takes outgoing bytes to another shard. Counts of references are not atomic, so a shared buffer
+ * travels as a parcel (skein/bytes.h). A parcel wakes its home shard when it returns, so all the
+ * clients of one crossing share a single parcel for each buffer. Zeroed memory is an empty one.
+ */
+struct kv_crossing {
+    struct hash_table buffers;
 };
 
-/* kv_outgoing_pack - empty @out into parcels. kv_outgoing_unpack - on the other shard, append them
- * to @out. The views that this makes may be released on any shard. */
-struct kv_outgoing_parcels kv_outgoing_pack(struct kv_outgoing *out);
-void kv_outgoing_unpack(struct kv_outgoing *out, struct kv_outgoing_parcels *packed);
+/* kv_crossing_pack - prepare @out on the shard that it leaves. Nothing may use it until
+ * kv_crossing_unpack on the other shard. Either leaves only a gap in @out if memory is short. */
+void kv_crossing_pack(struct kv_crossing *crossing, struct kv_outgoing *out);
+void kv_crossing_unpack(struct kv_crossing *crossing, struct kv_outgoing *out);
+/* kv_crossing_deinit - on the other shard, once everything is unpacked. */
+void kv_crossing_deinit(struct kv_crossing *crossing);
 
 #endif
