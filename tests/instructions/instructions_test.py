@@ -166,8 +166,10 @@ OPERATIONS = {
 # The command, the number of clients, and the node that they use.
 ON_THREE_NODES = {f"{command}-{count}x1-{role}": (command, count, role)
                   for role in ("leader", "follower") for command in ("SET", "GET") for count in (1, 50)}
-# Here the clients use the leader, so the follower only stores and applies their writes.
-ON_THREE_NODES["sessions-50x1-follower"] = "sessions", 50, "follower", "leader"
+# Here the clients use the leader, so the follower only stores and applies their writes. Its few system
+# calls and wake-ups are not recorded, because one more batch of entries would change them by a tenth.
+WITHOUT_CLIENTS = {"sessions-50x1-follower": ("sessions", 50, "follower", "leader")}
+ON_THREE_NODES |= WITHOUT_CLIENTS
 WITH_LEASES = {"GET-50x1-leader-leases": ("GET", 50, "leader")}
 
 
@@ -260,7 +262,8 @@ def count_on_three_nodes(options, loads, flags=()):
         for name in names:
             measured = cluster.measure(*loads[name])
             counts[name] = round(measured.pop("instructions"))
-            counts |= {f"{name}, {what}": round(count, 3) for what, count in measured.items()}
+            if name not in WITHOUT_CLIENTS:
+                counts |= {f"{name}, {what}": round(count, 3) for what, count in measured.items()}
     return counts
 
 
