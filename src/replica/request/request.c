@@ -608,7 +608,12 @@ replica_read_in_place(struct replica_call *call)
         return false;
     answer_by_lease(call->replica, &request, now_ms);
     skein_assert(request.state == REQUEST_DONE);
-    call->status = await_result(&request, 0, &call->reply);
+    /* Only a trace needs its stages, which are too short for the coarse clock. */
+    if (request.timing.trace)
+        end_timing(&request, request.status);
+    call->replica->host->requests.local_count--; /* no other fiber has seen it rise */
+    call->status = request.status;
+    call->reply = request.reply;
     return call->status == 0;
 }
 
