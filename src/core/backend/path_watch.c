@@ -7,9 +7,11 @@
  */
 #include "core/backend/path_watch.h"
 
+#include <sys/stat.h>
+
 #include "base/have.h"
 
-#if HAVE_INOTIFY && defined(__linux__)
+#if HAVE_INOTIFY && defined(STATX_INO) && __has_include(<linux/magic.h>)
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,7 +21,6 @@
 #include <stdint.h>
 #include <string.h>
 #include <sys/inotify.h>
-#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
