@@ -45,7 +45,7 @@ listen proxy
   server backend 127.0.0.1:{backend}
 """
 # The name, the size of a response, and the number of connections.
-CASES = [("1 KB", 1000, 64), ("1 MB", 1000000, 16)]
+CASES = [("1 KB", 1000, 64), ("30 KB", 30000, 64), ("1 MB", 1000000, 16)]
 PEERS = ["nginx", "HAProxy"]
 
 
@@ -85,7 +85,7 @@ def proxy(session: Session) -> None:
     headers. `wrk` and the backend, an nginx that serves a file, share the other core and limit the
     rate, so the CPU time says more. It is the proxy's, with the kernel. nginx does not buffer
     responses, and HAProxy splices the long ones, as Skein does. There are 64 connections for the
-    short responses, and 16 for the long ones. The bare loop passes bytes between two sockets
+    shorter responses, and 16 for the long ones. The bare loop passes bytes between two sockets
     without parsing them, and also splices the long responses."""
     if not shutil.which("haproxy"):
         raise Skipped("HAProxy is not installed")

@@ -97,8 +97,8 @@ class Session:
         return runs
 
     def precise_turns(self, names: Sequence[Name], measure: Callable[[Name], Run],
-                      also: Name | None = None) -> dict[Name, Runs]:
-        """Longer turns, until the ratio of the first name's rate to the second's is known to within
+                      also: Name | None = None, figure: str = "per_sec") -> dict[Name, Runs]:
+        """Longer turns, until the ratio of the first name's `figure` to the second's is known to within
         MARGIN_MAX, and likewise its ratio to `also` if that is among the names. Only the scatter ends the
         turns, never a ratio's value. Print them with `mean` and `estimate`."""
         usual = self.form
@@ -107,7 +107,7 @@ class Session:
 
         def is_precise(runs: dict[Name, Runs]) -> bool:
             ours, peers = runs[names[0]], [runs[name] for name in names if name in (names[1], also)]
-            return len(ours) >= usual.repeats and all(margin(ratios(ours, peer)) <= MARGIN_MAX for peer in peers)
+            return len(ours) >= usual.repeats and all(margin(ratios(ours, peer, figure)) <= MARGIN_MAX for peer in peers)
 
         self.form = replace(usual, seconds=usual.seconds * PRECISE_STRETCH,
                             scale=usual.scale * PRECISE_STRETCH, long_repeats=PRECISE_TURNS_MAX)

@@ -38,6 +38,11 @@ GRPC_CPP_BUILD = """protoc --cpp_out=. --grpc_out=. --plugin=protoc-gen-grpc="$(
 cat *.cc | c++ -O2 -DNDEBUG -I. -o server -x c++ - $(pkg-config --cflags --libs grpc++ protobuf)"""
 STREAM_MESSAGE_COUNT = 100  # below 128, so that it takes one byte
 PLAIN, PIPELINED, H2 = "HTTP/1.1, 64 connections", "HTTP/1.1, 64x16 pipelined", "HTTP/2, 16x32 streams"
+BROWSER = "HTTP/2, a browser's headers"
+BROWSER_HEADERS = [
+    "accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8", "accept-language: en-US,en;q=0.5",
+    "accept-encoding: gzip, deflate, br", "referer: https://shop.example/catalogue", "cookie: session=" + "0123456789abcdef" * 4,
+    "sec-fetch-dest: document", "sec-fetch-mode: navigate", "sec-fetch-site: same-origin"]
 
 
 @contextlib.contextmanager
@@ -70,7 +75,7 @@ def load(server: list[object], port: int, generator: list[object], seconds: int,
     data_bytes = int((re.findall(r"\((\d+)\) data", text) or [0])[0])
     if count == 0 or "Non-2xx" in text or data_bytes < count * body_bytes:
         raise Failed(f"{server[0]}: requests failed:\n{text}")
-    return {"per_sec": count / seconds, "cpu_us": spent / count,
+    return {"per_sec": count / seconds, "cpu_us": spent / count, "per_cpu_sec": 1e6 * count / spent,
             "generator_busy": 100 * (sum(after[:2]) - sum(own[:2])) / seconds}
 
 
@@ -86,8 +91,9 @@ def measure(session: Session, system: str, shape: str, folder: Path) -> Run:
     else:
         server = [session.program("examples/http_server" if system == "Skein" else "bench/bench_http_bare"), port]
     url = f"http://127.0.0.1:{port}/"
-    if shape == H2:
-        return load(server, port, ["h2load", "-c16", "-m32", f"-D{seconds}", url], seconds, len("hello"))
+    if shape in (H2, BROWSER):
+        headers = [f"-H{line}" for line in BROWSER_HEADERS if shape == BROWSER]
+        return load(server, port, ["h2load", "-c16", "-m32", f"-D{seconds}", *headers, url], seconds, len("hello"))
     script = ["-s", folder / "pipeline.lua"] if shape == PIPELINED else []
     return load(server, port, ["wrk", "-t1", "-c64", f"-d{seconds}s", *script, url], seconds)
 
@@ -96,7 +102,7 @@ def http(session: Session) -> None:
     """Each server answers "hello" on one core, and the load generator (`wrk` or `h2load`) uses the
     other. The bare loop sends a fixed response without parsing the request. CPU time is the
     server's, including kernel time. Where the generator is nearly always busy, it limits the rate,
-    so compare CPU times instead."""
+    which then scatters. The chart therefore compares requests per second of the server's CPU time."""
     rows = session.table("case", "server", "requests per second", "rate, Skein/this row",
                          "CPU us/request", "CPU, Skein/this row", "generator busy, %")
     with tempfile.TemporaryDirectory(dir="/tmp") as name:
@@ -104,21 +110,21 @@ def http(session: Session) -> None:
         folder.chmod(0o755)  # h2o gives up root
         (folder / "index.html").write_text("hello")
         (folder / "pipeline.lua").write_text(PIPELINE)
-        for shape, others in (PLAIN, ["nginx", "bare loop"]), (PIPELINED, ["nginx", "bare loop"]), (H2, ["h2o", "nginx"]):
-            runs = session.precise_turns(["Skein", *others], lambda system: measure(session, system, shape, folder))
+        for shape, others in [(PLAIN, ["nginx", "bare loop"]), (PIPELINED, ["nginx", "bare loop"]), (H2, ["h2o", "nginx"]),
+                              (BROWSER, ["h2o"])]:
+            runs = session.precise_turns(["Skein", *others], lambda system: measure(session, system, shape, folder),
+                                         figure="per_cpu_sec")
             ours = runs["Skein"]
             for system, own in runs.items():
                 rate, cost = ("" if own is ours else estimate(ratios(ours, own, figure)) for figure in ("per_sec", "cpu_us"))
                 rows.append([shape if own is ours else "", system, mean(own), rate, mean(own, "cpu_us"),
                              cost, mean(own, "generator_busy")])
-            if shape != H2:
-                session.headline(shape, "nginx", ratios(ours, runs["nginx"]))
+            session.headline(f"{shape}, by CPU time", others[0], ratios(ours, runs[others[0]], "per_cpu_sec"))
             if shape == PLAIN:
                 session.target("HTTP/1.1, CPU per request to the bare loop",
                                ratios(ours, runs["bare loop"], "cpu_us"), 1.25, 1.08)
             if shape == H2:
-                session.headline(shape, "h2o", ratios(ours, runs["h2o"]))
-                session.target("HTTP/2, rate to h2o", ratios(ours, runs["h2o"]), 0.85, 1.2)
+                session.target("HTTP/2, requests per second of CPU to h2o", ratios(ours, runs["h2o"], "per_cpu_sec"), 0.85, 1.2)
 
 
 def built_peer(name: str, command: str, *sources: str) -> Path:

@@ -123,7 +123,7 @@ def send_http1(stream, batches):
         yield
 
 
-def send_http2(stream, batches):
+def send_http2(stream, batches, fields=()):
     data, headers, settings, window_update = 0, 1, 4, 8
 
     def frame(kind, flags, number, payload):
@@ -132,8 +132,11 @@ def send_http2(stream, batches):
     stream.write(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(settings, 0, 0, b"")
                  + frame(window_update, 0, 0, struct.pack(">I", 1 << 30)))
     request = b"\x82\x86\x84\x01\x09localhost"  # HPACK: GET, http, /, and the authority
+    # The first request adds the further fields to the table, and the others refer to its entries.
+    literals = b"".join(b"\x40%c%s%c%s" % (len(name), name, len(value), value) for name, value in fields)
+    indexes = bytes(0x80 + 61 + len(fields) - n for n in range(len(fields)))
     for first in range(0, batches * BATCH_COUNT, BATCH_COUNT):
-        stream.write(b"".join(frame(headers, 5, 2 * n + 1, request)
+        stream.write(b"".join(frame(headers, 5, 2 * n + 1, request + (indexes if n else literals))
                               for n in range(first, first + BATCH_COUNT)))
         stream.flush()
         for _ in range(BATCH_COUNT):
@@ -153,6 +156,11 @@ STORE = ["skein", "serve", "--node", "1", "--peers", "1=127.0.0.1:{peer_port}", 
          "--slowlog-us", "600000000"]  # or the count would depend on how busy the machine is
 MESSAGING = ["skein", "msg", "bench", "rep", "--listen", "tcp://127.0.0.1:{port}"]
 HTTP = ["examples/http_server", "{port}"]
+BROWSER_FIELDS = [
+    (b"accept", b"text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"),
+    (b"accept-language", b"en-US,en;q=0.5"), (b"accept-encoding", b"gzip, deflate, br"),
+    (b"referer", b"https://shop.example/catalogue"), (b"cookie", b"session=" + b"0123456789abcdef" * 4),
+    (b"sec-fetch-dest", b"document"), (b"sec-fetch-mode", b"navigate"), (b"sec-fetch-site", b"same-origin")]
 OPERATIONS = {
     "SET": (STORE, send_sets, BATCH_COUNT),
     "GET": (STORE, send_gets, BATCH_COUNT),
@@ -162,6 +170,7 @@ OPERATIONS = {
     "message": (MESSAGING, send_messages, BATCH_COUNT),
     "HTTP/1.1": (HTTP, send_http1, BATCH_COUNT),
     "HTTP/2": (HTTP, send_http2, BATCH_COUNT),
+    "HTTP/2-browser": (HTTP, lambda stream, batches: send_http2(stream, batches, BROWSER_FIELDS), BATCH_COUNT),
 }
 # The command, the number of clients, and the node that they use.
 ON_THREE_NODES = {f"{command}-{count}x1-{role}": (command, count, role)

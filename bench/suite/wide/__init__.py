@@ -30,7 +30,8 @@ TARGETS = [
     ("a static file", 1.1, 0.6), ("a precompressed file", 1.1, 0.6), ("a gzipped file", 1.1, 0.6),
     ("WebSocket echo.* binary", 1.2, 0.6), ("gRPC .* echo of .* [kM]B", 1.2, 0.6), ("Redis client, .ET of .* [kM]B", 1.2, 0.6),
     ("the store, GET of 1 MB", 1.3, 0.8), ("the store, PUBLISH of 64 kB", 1.3, 0.8), ("the store, .* 50 consumer groups", 1.3, 0.8),
-    ("10,000 idle HTTP ", 10, 2), ("10,000 idle HTTPS", 1.3, 0.8), ("10,000 idle WebSocket", 1, 0.3)]
+    ("further idle HTTP ", 1.3, 0.95), ("further idle HTTPS", 1.3, 0.8), ("further idle WebSocket", 1, 0.3),
+    ("a proxied body of 30 kB", 1.2, 0.8), ("idle server CPU with .* certificates", 3, 1.2)]
 DEAR_FLOOR, DEAR_GOAL, CHEAP_FLOOR, CHEAP_GOAL = 15, 0, 60, 115
 GROWTH_GOAL = 2
 
@@ -112,7 +113,8 @@ def wide(session: Session) -> None:
     CPU time includes the kernel and all threads. It is the server's where there is a load, and
     otherwise the client's. Programs that could use more have one shard or one thread, and none is pinned
     or polls. The store has one node, which like Valkey syncs every write, and skein-etcd and etcd have
-    three. Memory is the growth of the resident size, 2.5 s after the last request. The counts leave out
+    three. Memory is the growth of the resident size, 2.5 s after the last request. For idle HTTP
+    connections it is the slope between two servers, which are sized for 1,000 and for 10,000. The counts leave out
     jansson's tree and RSA, whose time is spent in other libraries, and the service in C++, whose peer encodes
     nothing. Rows without a peer show only how a cost grows. `--rows PATTERN` measures only some rows."""
     if not shutil.which("go"):

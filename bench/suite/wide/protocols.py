@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 
-from ..session import Failed, output
+from ..session import Failed, output, status_bytes
 from .libraries import KB, MB
-from .sides import SITE_COUNT, Bench, Command, Listener, Row, Turn, cpu_of, memory_of, repeating, start_of, under
+from .sides import SETTLE_SECONDS, SITE_COUNT, Bench, Command, Listener, Row, Turn, cpu_of, repeating, start_of, under
 
 # Debian's settings for files, with the cipher and the level of gzip that Skein uses.
 NGINX = """daemon off; master_process off; pid {own}/nginx.pid; error_log stderr;
-events {{ worker_connections 11000; }}
+events {{ worker_connections {connections}; }}
 http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 1000000000; root {folder};
   client_body_temp_path {own}; proxy_temp_path {own}; fastcgi_temp_path {own}; uwsgi_temp_path {own}; scgi_temp_path {own};
   types {{ application/json json; }} gzip_types application/json; gzip_comp_level 4;
@@ -25,10 +25,16 @@ http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 100000000
     location = /hello {{ return 200 hello; }}
     location = /v1/traces {{ return 200; }}
     location = /logged {{ access_log {own}/access; return 200 hello; }}
+    location /proxied/ {{ alias {folder}/site/; }}
     location /site/packed/ {{ gzip_static on; }}
     location /gzip/ {{ alias {folder}/site/; gzip on; }} }}
   {sites} }}
 """
+NGINX_UPSTREAM = "upstream backend {{ server {}; keepalive 128; keepalive_requests 1000000000; }}"
+NGINX_PROXY = """location ~ ^/proxied/ { proxy_pass http://backend; proxy_http_version 1.1; proxy_buffering off;
+  proxy_buffer_size 64k; proxy_buffers 4 64k; proxy_set_header Connection ""; proxy_set_header X-Forwarded-For $remote_addr; }"""
+SPARE_CONNECTION_COUNT = 1000  # of nginx, which allocates its table of connections at the start
+PROXIED_SIZES = 10 * KB, 30 * KB, 100 * KB
 FILE_SIZES = KB, 100 * KB, 10 * MB, 100 * MB
 JSON_SIZES = 2 * KB, 100 * KB, MB
 PACKED_COUNTS = 200, 2000
@@ -40,15 +46,18 @@ Start = Callable[[], AbstractContextManager[Listener]]
 Load = Callable[[Listener], AbstractContextManager[Turn]]
 
 
-def skein(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0, collector: Start | None = None) -> AbstractContextManager[Listener]:
-    env = {}
+def skein(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0, collector: Start | None = None,
+          backend: Start | None = None) -> AbstractContextManager[Listener]:
+    env = {"BACKEND": f"http://{bench.shared('backend', backend).address}"} if backend else {}
     if collector:
         env = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{bench.shared('collector', collector).address}", "OTEL_METRICS_EXPORTER": "none"}
     return bench.serving(lambda port: [bench.program("web"), f"127.0.0.1:{port}", routes, *([kind, sites] if kind else [])], env)
 
 
-def nginx(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0) -> AbstractContextManager[Listener]:
+def nginx(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0, connections: int = 10_000,
+          backend: Start | None = None) -> AbstractContextManager[Listener]:
     folder = bench.session.folder
+    upstream = NGINX_UPSTREAM.format(bench.shared("backend", backend).address) if backend else ""
 
     def certificate(name: str) -> str:
         return f"ssl_certificate {folder}/{name}.pem; ssl_certificate_key {folder}/{name}.key;\n"
@@ -56,8 +65,9 @@ def nginx(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0) -> Abst
     def command(port: int) -> Command:
         pages = "".join(f"location = /pages/{n} {{ return 200 hello; }}\n" for n in range(routes))
         others = "".join(f"server {{ listen 127.0.0.1:{port}; server_name site{n}.test; {certificate(f'site{n}')} }}" for n in range(sites))
-        text = NGINX.format(own=folder / f"nginx-{port}", folder=folder, port=port, sites=others,
-                            tls="ssl http2" if kind else "", more=pages + (kind and certificate(kind)))
+        text = NGINX.format(own=folder / f"nginx-{port}", folder=folder, port=port, sites=others + upstream,
+                            connections=connections + SPARE_CONNECTION_COUNT, tls="ssl http2" if kind else "",
+                            more=pages + (kind and certificate(kind)) + (upstream and NGINX_PROXY))
         return ["nginx", "-e", "stderr", "-c", bench.file(f"nginx-{port}/config", text.encode())]
     return bench.serving(command)
 
@@ -74,7 +84,7 @@ def orders(size: int) -> bytes:
 
 @contextmanager
 def site(bench: Bench) -> Iterator[None]:
-    for size in bench.sizes(*FILE_SIZES):
+    for size in *bench.sizes(*FILE_SIZES), *PROXIED_SIZES:
         bench.file(f"site/{size}", random.randbytes(size))
     for size in JSON_SIZES:
         bench.file(f"site/{size}.json", orders(size))
@@ -104,16 +114,16 @@ def h2load(bench: Bench, url: str, count: int, *flags: object, reply_bytes_max: 
     return load
 
 
-def go_load(bench: Bench, case: str, size: int, *words: object, figure: Callable[..., Turn] = cpu_of) -> Load:
+def go_load(bench: Bench, case: str, size: int, *words: object) -> Load:
     @contextmanager
     def load(server: Listener) -> Iterator[Turn]:
         with bench.worker("go", "peer", case, size, server.address, *words, threads=2) as (_, work):
-            yield figure([server.pid], work)
+            yield cpu_of([server.pid], work)
     return load
 
 
-def served(feature: str, size: int, peer: str, starts: Sequence[Start], load: Load, unit: str = "ns", is_long: bool = False) -> Row:
-    return Row(feature, size, peer, under(starts[0], load), under(starts[1], load), unit, is_long)
+def served(feature: str, size: int, peer: str, starts: Sequence[Start], load: Load, is_long: bool = False) -> Row:
+    return Row(feature, size, peer, under(starts[0], load), under(starts[1], load), is_long=is_long)
 
 
 def with_nginx(bench: Bench, kind: str = "", routes: int = 0, sites: int = 0) -> list[Start]:
@@ -165,6 +175,13 @@ def http(bench: Bench) -> Iterator[Row]:
         yield served(f"HTTPS upload of {{bytes}}, {version}", upload, "Go's net/http", [secure[0], partial(go, bench, "web", "ecdsa")],
                      h2load(bench, "https://{}/pieces", 6, "-d", f"site/{upload}", *flags))
 
+    plain_nginx = partial(nginx, bench)
+    for name, scheme, kind in ("HTTP", "http", ""), ("HTTPS", "https", "ecdsa"):
+        proxies: list[Start] = [partial(skein, bench, kind, backend=plain_nginx), partial(nginx, bench, kind, backend=plain_nginx)]
+        for size in bench.sizes(*PROXIED_SIZES):
+            yield served(f"a proxied body of {{bytes}}, {name}", size, "nginx", proxies,
+                         h2load(bench, f"{scheme}://{{}}/proxied/{size}", downloads(size), "--h1", "-c16"))
+
     def url(kind: str, path: str) -> str:
         bench.shared("site", partial(site, bench))
         return f"http{'s' * bool(kind)}://{bench.shared('nginx ' + kind, partial(nginx, bench, kind)).address}{path}"
@@ -179,6 +196,20 @@ def http(bench: Bench) -> Iterator[Row]:
         yield from bench.pair(f"HTTP client, {feature}", "libcurl", "clients", case, [at_once], partial(url, kind, path))
 
 
+@contextmanager
+def memory_slope(bench: Bench, start: Callable[[int], AbstractContextManager[Listener]], load: str, most: int) -> Iterator[Turn]:
+    """Compares the whole memory of a server for `most` idle connections with that of one for a tenth as
+    many. The growth of one server would leave out what it allocates ahead, and count its one-time buffers."""
+    def resident(count: int) -> int:
+        with start(count) as server, bench.worker("go", "peer", "idle", count, server.address, load, threads=2) as (_, work):
+            work(0)
+            time.sleep(SETTLE_SECONDS)
+            return status_bytes(server.pid, "VmRSS")
+
+    few, many = resident(most // 10), resident(most)
+    yield lambda _: {"cost": max((many - few) / (most - most // 10), 1), "peak": many}
+
+
 def connections(bench: Bench) -> Iterator[Row]:
     for name, kind, load in ("RSA-2048", "rsa", "rsa"), ("ECDSA P-256", "ecdsa", "ecdsa"), ("resumed", "ecdsa", "resumed"):
         yield served(f"TLS handshake, {name}", 1, "nginx", with_nginx(bench, kind), go_load(bench, "connect", 1, load))
@@ -188,16 +219,21 @@ def connections(bench: Bench) -> Iterator[Row]:
 
     @contextmanager
     def idle_second(server: Listener) -> Iterator[Turn]:
+        time.sleep(SETTLE_SECONDS)  # the first check after the start reads every file
         yield cpu_of([server.pid], repeating(partial(time.sleep, 1)))
 
     yield served("idle server CPU with {count} certificates", SITE_COUNT, "Skein with one certificate",
                  [partial(skein, bench, "ecdsa", sites=SITE_COUNT), partial(skein, bench, "ecdsa")], idle_second, is_long=True)
-    sockets: list[Start] = [partial(skein, bench), partial(go, bench, "web")]
-    for count in bench.sizes(1000, 10_000):
-        for name, kind, peer, both in [("HTTP", "plain", "nginx", with_nginx(bench)), ("HTTPS", "resumed", "nginx", with_nginx(bench, "ecdsa")),
-                                       ("WebSocket", "websocket", "gws", sockets)]:
-            yield served(f"memory of each of {{count}} idle {name} connections", count, peer, both,
-                         go_load(bench, "idle", count, kind, figure=memory_of), "B")
+    most = bench.sizes(1000, 10_000)[-1]
+    for name, key, load in ("HTTP", "", "plain"), ("HTTPS", "ecdsa", "resumed"), ("WebSocket", "", "websocket"):
+        def ours(_: int, key: str = key) -> AbstractContextManager[Listener]:
+            return skein(bench, key)
+
+        def theirs(count: int, key: str = key, load: str = load) -> AbstractContextManager[Listener]:
+            return go(bench, "web") if load == "websocket" else nginx(bench, key, connections=count)
+
+        yield Row(f"memory of each further idle {name} connection, up to {{count}}", most, "gws" if load == "websocket" else "nginx",
+                  memory_slope(bench, ours, load, most), memory_slope(bench, theirs, load, most), "B")
 
 
 def messages(bench: Bench) -> Iterator[Row]:
