@@ -77,6 +77,13 @@ step(struct core *core, struct raft_message *message)
     if (head.type == RAFT_HEARTBEAT && head.term == raft_term(core->raft))
         core->beat_read_count = core->group->cores[head.from - 1].beat_read_count =
             core->group->read_count;
+    /* A question vouches only for the reads that had begun when it was sent. */
+    if (head.type == RAFT_READ_INDEX && raft_role(core->raft) == RAFT_LEADER) {
+        struct core *asker = &core->group->cores[head.from - 1];
+        if (asker->beat_read_count < (uint32_t)head.context)
+            asker->beat_read_count = (uint32_t)head.context;
+        core->beat_read_count = core->group->read_count;
+    }
     after_event(core, raft_event_stepped(core->raft, &head));
 }
 

@@ -311,8 +311,9 @@ horizon_of(const struct audit_request *request, uint64_t begun_ns)
     return request->promise == AUDIT_BOUNDED ? earlier(begun_ns, request->stale_ns) : begun_ns;
 }
 
-/* Checks that a majority has heard the leader since @since_ns. A read without that confirmation is
- * reported even if its result was current, because it was current only by luck. */
+/* Checks that a majority has heard the leader, or asked it for a read index, since @since_ns. A
+ * read without that confirmation is reported even if its result was current, because it was current
+ * only by luck. */
 static void
 check_majority(struct sim_judge *judge, const struct audit_event *event,
                const struct judge_group *group, uint64_t since_ns)

@@ -479,7 +479,7 @@ test_a_read_ahead_of_its_follower(void **state)
     solo_lead(solo_options("vvv"));
     solo_ack(2, solo_propose());
     assert_int_equal(raft_step(solo.raft, &(struct raft_message){RAFT_READ_INDEX, 3, 1}), 0);
-    SOLO_HEAR(RAFT_HEARTBEAT_RESPONSE, 2, .context = 1);
+    solo_settle();
     assert_non_null(solo_sent(RAFT_READ_INDEX_RESPONSE, 3));
     assert_true(solo_sent(RAFT_APPEND, 3) && solo_sent(RAFT_APPEND, 3)->commit == 2);
 }

@@ -626,11 +626,11 @@ test_long_queue_of_reads(void **state)
     }
     assert_in_range(time_reads(&group, QUEUE_COUNT), 0, SLOWDOWN_MAX * short_time);
 
-    /* The queue is full, which is no fault of a follower that asks. */
+    /* The queue is full, but among three voters a follower's read needs no place in it. */
     assert_int_equal(skein_raft_read(group.nodes[2].raft, 1), 0);
     take(&group, 2);
     run(&group);
-    assert_int_equal(group.nodes[2].read_count, 0);
+    assert_int_equal(group.nodes[2].read_count, 1);
     assert_int_equal(status(&group, 1).dropped, 0);
     assert_int_equal(group.nodes[1].read_count, 2 * QUEUE_COUNT);
     end(&group);

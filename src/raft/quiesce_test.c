@@ -52,6 +52,23 @@ test_sleeps_and_says_nothing(void **state)
     testnet_deinit(&net);
 }
 
+/* The leader answers without a round, but the follower that has woken needs its heartbeats. */
+static void
+test_a_followers_read_wakes_the_leader(void **state)
+{
+    struct testnet net;
+    begin(&net, 3);
+    testnet_tick(&net, 10);
+    assert_int_equal(sleepers(&net), 3);
+    assert_int_equal(raft_read_index(net.nodes[2].raft, 7), 0);
+    testnet_run(&net);
+    assert_int_equal(net.nodes[2].read_count, 1);
+    assert_false(raft_asleep(net.nodes[1].raft));
+    testnet_tick(&net, 10);
+    assert_int_equal(sleepers(&net), 3);
+    testnet_deinit(&net);
+}
+
 static void
 test_a_sleeper_finds_out_who_has_gone(void **state)
 {
@@ -242,6 +259,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sleeps_and_says_nothing),
+        cmocka_unit_test(test_a_followers_read_wakes_the_leader),
         cmocka_unit_test(test_a_sleeper_finds_out_who_has_gone),
         cmocka_unit_test(test_never_unless_wanted),
         cmocka_unit_test(test_work_wakes),

@@ -516,7 +516,6 @@ await_part_replicas(void *arg)
      * into freed memory.
      */
     skein_assert(shard->serving.cancelled && shard->served_count == 0);
-    replica_driver_close(shard->part_replica_options.driver);
     if (shard->part_replica_options.log)
         wal_shared_close(shard->part_replica_options.log);
     return 0;
@@ -536,6 +535,8 @@ free_shard(void *arg)
     skein_assert(shard->stopping && list_is_empty(&shard->part_replicas));
     for (uint32_t i = 0; i < PARTITION_REPLICA_BUCKETS; i++)
         skein_assert(list_is_empty(&shard->part_replicas_by_id[i]));
+    /* The driver outlives its replicas, because calls for other shards wait in its waves. */
+    replica_driver_close(shard->part_replica_options.driver);
     peer_mesh_deinit(&shard->mesh);
     texts_deinit(&shard->texts);
     peer_shard_close(shard->peers);

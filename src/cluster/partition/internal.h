@@ -149,6 +149,7 @@ struct partition_shard {
         uint64_t leaderless_until_ns; /* how long a reply that named no leader is believed */
     } hints[PARTITION_HINT_COUNT];
     struct partition_renewals renewals;
+    uint64_t visited_ns; /* when it last took a command from another shard of this node */
 };
 
 /* The identity of this process, and when it first saw each reservation for a stop (reserve.c). */
@@ -602,6 +603,9 @@ void serve_on_call(struct partition_shard *shard, const struct peer_head *head, 
 /* Sent in place of the level for replica_call.prefers_local, and only between a node's own
  * shards. */
 #define CALL_PREFERS_LOCAL 0x81u
+/* This bit of the level says that the call has waited for a wave (replica/wave.h). It too is sent
+ * only between a node's own shards. */
+#define CALL_HAS_WAITED 0x40u
 /* The format of a reply:
  * u64 id | u16 error | u16 the partition's leader | u32 microseconds for each trace stage |
  * reply */

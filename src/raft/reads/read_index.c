@@ -178,13 +178,43 @@ raft_read_index(struct raft *raft, uint64_t context)
     return 0;
 }
 
+/*
+ * Returns whether the request of @from confirms its own read, as it does among three voters.
+ *
+ * A round shows that a quorum had entered no later term when the read began. The request shows that
+ * of its sender: it was sent after the read began, to the leader of the sender's term, and this
+ * node's term has only risen since it led that term. The request says nothing about other reads,
+ * which may have begun after it was sent.
+ */
+static bool
+confirms_itself(const struct raft *raft, uint64_t from)
+{
+    enum raft_ballot ballots[RAFT_MEMBERS_MAX];
+    if (raft->options.etcd_rules || !may_start(raft) || raft_config_find(&raft->config, from) < 0)
+        return false;
+    for (uint32_t i = 0; i < raft->config.count; i++) {
+        bool has_confirmed = raft->config.ids[i] == raft->id || raft->config.ids[i] == from;
+        ballots[i] = has_confirmed ? RAFT_BALLOT_GRANTED : RAFT_BALLOT_NONE;
+    }
+    return raft_quorum_vote(&raft->config, ballots) == RAFT_VOTE_WON;
+}
+
 /* Whoever does not lead lets it fall: the asker learns of a new leader as soon as we do. */
 int
 raft_on_read_index(struct raft *raft, const struct raft_message *m)
 {
+    if (raft->role != RAFT_LEADER)
+        return 0;
+    /* The asker is awake, and would campaign if it got no heartbeats. */
+    raft_wake(raft);
+    if (confirms_itself(raft, m->from)) {
+        sometimes("raft.read_confirmed_by_asker");
+        answer(raft, &(struct raft_read){
+                         .index = read_index_now(raft), .context = m->context, .from = m->from});
+        return 0;
+    }
     /* A read beyond the limit is lost like a message, and its sender repeats it. */
-    if (raft->role == RAFT_LEADER)
-        (void)lead_read(raft, m->context, m->from);
+    (void)lead_read(raft, m->context, m->from);
     return 0;
 }
 

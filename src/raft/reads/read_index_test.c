@@ -80,7 +80,11 @@ test_waits_for_the_first_commit(void **state)
     /* Answers to heartbeats alone do not settle it. */
     for (uint64_t from = 1; from <= 3; from += 2)
         assert_int_equal(step(&net, 2, testnet_message(RAFT_HEARTBEAT_RESPONSE, from, 2, 2)), 0);
+    /* Nor does a follower's question get an index that may lack the last leader's entries. */
+    assert_int_equal(step(&net, 2, testnet_message(RAFT_READ_INDEX, 3, 2, 0)), 0);
     testnet_collect(&net, 2);
+    for (size_t i = 0; i < net.bag_count; i++)
+        assert_int_not_equal(net.bag[i].type, RAFT_READ_INDEX_RESPONSE);
     assert_int_equal(net.nodes[2].read_count, 0);
     testnet_run(&net);
     assert_int_equal(net.nodes[2].read_count, 1);
@@ -174,6 +178,47 @@ test_follower_asks_its_leader(void **state)
     testnet_deinit(&net);
 }
 
+/* Gives the leader, node 1, a question of @from. Returns how many messages of @type it sends. */
+static size_t
+ask(struct testnet *net, uint64_t from, enum raft_message_type type)
+{
+    size_t count = 0, before = net->bag_count;
+    assert_int_equal(step(net, 1, testnet_message(RAFT_READ_INDEX, from, 1, 0)), 0);
+    testnet_collect(net, 1);
+    for (size_t i = before; i < net->bag_count; i++)
+        count += net->bag[i].type == type;
+    return count;
+}
+
+static void
+test_a_question_confirms_itself_and_no_other_read(void **state)
+{
+    struct testnet net;
+    lead(&net, 3);
+    assert_int_equal(ask(&net, 2, RAFT_HEARTBEAT), 0);
+    /* The next question may have been sent before the leader's own read began. */
+    assert_int_equal(raft_read_index(net.nodes[1].raft, 5), 0);
+    assert_int_equal(ask(&net, 2, RAFT_READ_INDEX_RESPONSE), 1);
+    assert_int_equal(net.nodes[1].read_count, 0);
+    assert_int_equal(ask(&net, 60, RAFT_READ_INDEX_RESPONSE), 0);
+    testnet_deinit(&net);
+}
+
+static void
+test_a_question_needs_a_round_without_a_quorum_of_two(void **state)
+{
+    struct testnet net;
+    for (uint32_t count = 4; count <= 5; count++) {
+        lead(&net, count);
+        assert_int_equal(ask(&net, 2, RAFT_READ_INDEX_RESPONSE), 0);
+        testnet_deinit(&net);
+    }
+    testnet_init(&net, 4, 3, 1);
+    testnet_campaign(&net, 1);
+    assert_int_equal(ask(&net, 4, RAFT_READ_INDEX_RESPONSE), 0); /* it has no vote */
+    testnet_deinit(&net);
+}
+
 static void
 test_follower_without_leader(void **state)
 {
@@ -253,7 +298,7 @@ static void
 test_bound(void **state)
 {
     struct testnet net;
-    testnet_init(&net, 3, 3, 1);
+    testnet_init(&net, 5, 5, 1);
     net.options.read_count_max = 3;
     testnet_crash(&net, 1);
     testnet_start(&net, 1);
@@ -262,6 +307,8 @@ test_bound(void **state)
     for (uint64_t context = 1; context <= 3; context++)
         assert_int_equal(raft_read_index(net.nodes[1].raft, context), 0);
     assert_int_equal(raft_read_index(net.nodes[1].raft, 4), -SKEIN_EAGAIN);
+    /* That is no fault of another node that asks. Its question is lost, and will be repeated. */
+    assert_int_equal(ask(&net, 4, RAFT_READ_INDEX_RESPONSE), 0);
     testnet_deinit(&net);
 }
 
@@ -276,6 +323,8 @@ main(void)
         cmocka_unit_test(test_old_answers_confirm_nothing_newer),
         cmocka_unit_test(test_retried_context_is_another_read),
         cmocka_unit_test(test_follower_asks_its_leader),
+        cmocka_unit_test(test_a_question_confirms_itself_and_no_other_read),
+        cmocka_unit_test(test_a_question_needs_a_round_without_a_quorum_of_two),
         cmocka_unit_test(test_follower_without_leader),
         cmocka_unit_test(test_lease_asks_nobody),
         cmocka_unit_test(test_stranger_confirms_nothing),

@@ -25,6 +25,7 @@ replica_driver_open(void)
     for (uint32_t i = 0; i < REPLICA_FORWARD_BUCKETS; i++)
         list_init(&driver->attempts.buckets[i]);
     wave_init(&driver->wave);
+    wave_init(&driver->read_wave);
     outcomes_init(&driver->outcomes);
     return driver;
 }
@@ -46,6 +47,7 @@ replica_driver_close(struct driver *driver)
     skein_scope_join(&driver->fibers);
     skein_assert(driver->idle_count == 0 && driver->dormant_count == 0 && driver->group_count == 0);
     wave_deinit(&driver->wave);
+    wave_deinit(&driver->read_wave);
     texts_deinit(&driver->texts);
     outcomes_deinit(&driver->outcomes);
     mem_free(driver);

@@ -222,8 +222,8 @@ note_append_response(struct replica *replica, uint32_t from, const struct raft_m
     const struct peer *peer = host_peer(replica->host, from);
     if (peer)
         raft_time_answer(replica->raft, peer->path.heard_ns);
-    if (!response->reject)
-        deferred_append_on_accepted(replica, from, response->index);
+    if (peer && !response->reject)
+        deferred_append_on_accepted(replica, from, response->index, peer->path.heard_ns);
     if (replica->hold.transfer_count > 0)
         snapshot_send_on_response(replica, from, response);
 }

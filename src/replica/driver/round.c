@@ -417,6 +417,8 @@ step(struct host *host, uint64_t now_ns)
     receive(host, is_tick, now_ns);
     if (host->driver->wave.commit.held_count > 0)
         wave_turn(&host->driver->wave, now_ns);
+    if (host->driver->read_wave.commit.held_count > 0)
+        wave_turn(&host->driver->read_wave, now_ns);
     take_turns(host);
     flush(host, now_ns);
     busy_end_round(host);

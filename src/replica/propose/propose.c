@@ -160,7 +160,7 @@ move_to_proposal(struct replica *replica, struct proposal *proposal, uint32_t co
         request->proposal = proposal;
         audit_act(AUDIT_ACT_PROPOSED, replica, request, 0);
         if (request->origin && wave_is_on(replica->host)) /* it delays its sync for this entry */
-            deferred_append_hurry(replica, request->origin);
+            deferred_append_to_origin(replica, request->origin);
         if (fence_is_request(request)) {
             replica->fence.proposed_index = proposal->index;
             replica->fence.proposed_term = proposal->term;

@@ -131,7 +131,7 @@ place(struct replica *replica, const struct sequenced_write *write)
     }
     sometimes("commit.attempt_held");
     /* The next wave of writes must not wait for this request. */
-    wave_leave(&replica->host->driver->wave, request);
+    wave_leave(request);
     move_to_end(&replica->sequence.held, request);
 }
 

@@ -55,7 +55,7 @@ txn_park(struct replica *replica, struct request *request, uint64_t blocker)
     request->state = REQUEST_QUEUED;
     request->admitted_term = 0; /* later writes may now overtake this request */
     list_remove(&request->link);
-    wave_leave(&replica->host->driver->wave, request); /* the next wave must not wait for it */
+    wave_leave(request); /* the next wave must not wait for it */
     struct skein_list *before = parking->parked.prev;
     while (before != &parking->parked && request_at(before)->wait.order > request->wait.order)
         before = before->prev;

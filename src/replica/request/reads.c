@@ -23,11 +23,13 @@
 #include "base/mem.h"
 #include "base/mutation.h"
 #include "base/sometimes.h"
+#include "replica/audit.h"
 #include "replica/request/answer.h"
 #include "replica/request/internal.h"
 #include "replica/request/group_commit.h"
 #include "replica/request/reads.h"
 #include "replica/request/request.h"
+#include "replica/request/wave.h"
 #include "skein/shard.h"
 #include "replica/state/replica.h"
 #include "skein/error.h"
@@ -123,6 +125,31 @@ awaits_round(struct replica *replica, const struct read_batch *running, bool rep
     return now_ns - running->begun_ns < replica->host->options.tick_ns;
 }
 
+/* Whether the queued reads should wait for other clients' reads (group commit). */
+static bool
+awaits_more_reads(struct replica *replica, uint64_t now_ns)
+{
+    if (!wave_is_on(replica->host))
+        return count_waiting(replica) < replica->reads.returning.count &&
+               group_commit_until(replica, replica->reads.returning.end_ns, now_ns);
+    list_for_each (link, &replica->queue) {
+        const struct request *request = LIST_ENTRY(link, struct request, link);
+        if (needs_round(replica, request) && !wave_holds(request))
+            return false;
+    }
+    return true;
+}
+
+/* Tells the simulator's judge that a follower has asked its leader for a read index. That proves as
+ * much as hearing a heartbeat does (raft/reads/read_index.c). */
+static __attribute__((cold, noinline)) void
+audit_question(const struct replica *replica)
+{
+    struct audit_event event = {AUDIT_STEP, audit_replica_of(replica), .is_heartbeat = true};
+    if (!replica_is_leader(replica))
+        (void)audit_hook(&event);
+}
+
 /* Starts one ReadIndex round for all queued reads that need it. On a leader, those include the
  * reads that other nodes have forwarded. */
 static void
@@ -135,8 +162,7 @@ begin_round(struct replica *replica, uint64_t now_ns)
     bool replaces_forwarding = follower_reads_route(replica, now_ns);
     if (last && last->index == 0 && awaits_round(replica, last, replaces_forwarding, now_ns))
         return;
-    if (!replica->reads.proof_wanted && count_waiting(replica) < replica->reads.returning.count &&
-        group_commit_until(replica, replica->reads.returning.end_ns, now_ns))
+    if (!replica->reads.proof_wanted && awaits_more_reads(replica, now_ns))
         return;
     struct read_batch *batch = replica->reads.proof_wanted ? batch_new(replica) : NULL;
     list_for_each_safe (link, &replica->queue) {
@@ -156,6 +182,8 @@ begin_round(struct replica *replica, uint64_t now_ns)
     read_report_send_usage(replica);
     if (raft_read_index(replica->raft, batch->context) < 0)
         put_back(replica, batch);
+    else if (audit_is_on())
+        audit_question(replica);
 }
 
 bool

@@ -68,7 +68,7 @@ retire(struct replica *replica, struct request *request, int status)
     timing_leave(request);
     if (request->claim)
         lock_queue_leave(replica, request);
-    wave_leave(&replica->host->driver->wave, request);
+    wave_leave(request);
     request->state = REQUEST_DONE;
     skein_assert(replica->host->requests.pending_bytes >= charged_bytes(request));
     replica->host->requests.pending_bytes -= charged_bytes(request);
@@ -577,7 +577,7 @@ replica_submit_any(struct replica_call *calls, uint32_t count, uint64_t deadline
     int rc = 0;
     for (uint32_t i = 0; i < count; i++) {
         request_init(&requests[i], &calls[i], deadline_ns);
-        requests[i].wave.is_companion = i > 0;
+        requests[i].wave.write.is_companion = i > 0;
         calls[i].status = begin_request(calls[i].replica, &requests[i]);
     }
     for (uint32_t i = 0; i < count; i++) {

@@ -6,13 +6,13 @@
 #include <stdint.h>
 
 #include "base/list.h"
-#include "core/group_commit.h"
 #include "replica/delivery.h"
 #include "replica/order.h"
 #include "replica/request/timing.h"
 #include "replica/submit.h"
 #include "replica/texts.h"
 #include "replica/txn/participant.h"
+#include "replica/wave.h"
 #include "skein/fiber.h"
 
 /*
@@ -85,7 +85,7 @@ struct request {
     struct request_timing timing;
     struct txn_wait wait;
     struct request_sequence sequence;
-    struct group_commit_write wave;
+    struct wave_member wave;
 
     /* replica/order.h */
     struct order_stamp stamp; /* as received, or as last forwarded or admitted */

@@ -21,6 +21,9 @@
  * The entries of a wave come back to its origin from several leaders, one after another. The origin
  * waits for the last of them, and logs all with one sync.
  *
+ * Reads that need a round of confirmation leave in waves of their own, so that the rounds of all
+ * groups share one message to each peer. They never wait for a wave of writes, which needs a disk.
+ *
  * A driver with one group has no waves: its leader collects the writes (group_commit.c).
  */
 
@@ -38,7 +41,7 @@ bool wave_join(struct host *host, struct request *request);
 /* wave_holds - whether @request waits for its wave. */
 bool wave_holds(const struct request *request);
 /* wave_leave - @request has ended. */
-void wave_leave(struct wave *wave, struct request *request);
+void wave_leave(struct request *request);
 /* wave_turn - release the next wave if it is due, and signal its groups. */
 void wave_turn(struct wave *wave, uint64_t now_ns);
 /* wave_on_entries - @replica is about to log entries. **Returns** how long that write may wait for

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replica/send/deferred_append.h"
 
+#include "base/amount.h"
 #include "base/sometimes.h"
 #include "replica/membership/indexes.h"
 #include "replica/replica.h"
@@ -11,6 +12,9 @@
 /* Such appends leave when they are already committed, which shows nothing of who is quickest. So
  * all followers get the first entry after each multiple of this time at once. */
 #define RACE_NS UINT64_C(1000000000)
+/* The origin of a wave delays its sync for the entries of other leaders (request/wave.h), and so
+ * loses every race. But it must sync anyway, whereas the winner would need a sync of its own. */
+#define HEAD_START_NS UINT64_C(2000000)
 
 /* The clients of a partition wait at its leader, so none waits for a follower's log. */
 static bool
@@ -20,13 +24,14 @@ may_wait_longer(const struct host *host)
 }
 
 void
-deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index)
+deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index, uint64_t now_ns)
 {
     struct peer_view *view = replica_view(replica, node);
     if (!view || view->accepted_index == index)
         return;
     view->accepted_index = index;
-    view->accepted_order = ++replica->accepted_count;
+    /* No two times are equal, so that they rank the peers. */
+    view->accepted_ns = replica->accepted_ns = amount_max(now_ns, replica->accepted_ns + 1);
 }
 
 void
@@ -35,6 +40,16 @@ deferred_append_hurry(struct replica *replica, uint32_t node)
     struct peer_view *view = replica_view(replica, node);
     if (view)
         view->awaits_append = true;
+}
+
+void
+deferred_append_to_origin(struct replica *replica, uint32_t node)
+{
+    struct peer_view *view = replica_view(replica, node);
+    if (!view || view->awaits_append)
+        return;
+    view->awaits_append = true;
+    view->accepted_ns = amount_less(view->accepted_ns, HEAD_START_NS);
 }
 
 /* A quorum has everything before @message, and had it sooner than its addressee. */
@@ -46,7 +61,7 @@ is_spare(struct replica *replica, const struct raft_message *message)
     uint64_t ranks[REPLICA_NODES_MAX];
     for (uint32_t i = 0; i < replica->host->peer_count; i++) {
         const struct peer_view *view = view_at(replica, i);
-        ranks[i] = view->accepted_index == message->index ? view->accepted_order : REPLICA_NO_RANK;
+        ranks[i] = view->accepted_index == message->index ? view->accepted_ns : REPLICA_NO_RANK;
     }
     return replica_has_quorum_before(replica, replica_raft_node(message->to), ranks);
 }

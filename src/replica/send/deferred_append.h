@@ -35,11 +35,16 @@
 
 /* deferred_append_on_accepted - record that @node has confirmed that its disk has this leader's log
  * up to @index. */
-void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index);
+void deferred_append_on_accepted(struct replica *replica, uint32_t node, uint64_t index,
+                                 uint64_t now_ns);
 
 /* deferred_append_hurry - do not defer the next append to @node, which waits for it
  * (request/wave.h). */
 void deferred_append_hurry(struct replica *replica, uint32_t node);
+
+/* deferred_append_to_origin - the next entry has a write of @node. It gets that entry at once, and
+ * if it is nearly as quick as the quickest follower, it takes that follower's place. */
+void deferred_append_to_origin(struct replica *replica, uint32_t node);
 
 /* deferred_append_on_append - decide how long the appends for @peer may wait. Call it before adding
  * @message to them. */

@@ -45,7 +45,7 @@ static void
 commit_by(const char *nodes)
 {
     for (; *nodes; nodes++)
-        deferred_append_on_accepted(&leader, (uint32_t)(*nodes - '0'), next.index);
+        deferred_append_on_accepted(&leader, (uint32_t)(*nodes - '0'), next.index, now_ns);
     next.commit = next.index;
 }
 
@@ -139,6 +139,24 @@ test_a_node_that_waits_for_an_append_gets_it(void **state)
 }
 
 static void
+test_an_origin_replaces_only_a_follower_that_is_hardly_quicker(void **state)
+{
+    begin();
+    deferred_append_to_origin(&leader, 3);
+    deferred_append_to_origin(&leader, 99);
+    assert_int_equal(append_after(MS_NS), 1u << 3 | 1u << 4);
+
+    begin();
+    assert_int_equal(append_after(10 * MS_NS), ALL);
+    commit_by("425");
+    now_ns += 3 * MS_NS;
+    commit_by("3");
+    for (int write = 0; write < 3; write++)
+        deferred_append_to_origin(&leader, 3);
+    assert_int_equal(append_after(0), ALL & ~(1u << 5));
+}
+
+static void
 test_the_appends_of_several_groups_are_due_together(void **state)
 {
     for (uint64_t offset_ns = MS_NS; offset_ns < DEFERRED_APPEND_PERIOD_NS - MS_NS;
@@ -161,6 +179,7 @@ main(void)
         cmocka_unit_test(test_all_get_what_follows_an_uncommitted_entry_or_a_pause),
         cmocka_unit_test(test_only_voters_of_one_configuration_are_counted_on),
         cmocka_unit_test(test_a_node_that_waits_for_an_append_gets_it),
+        cmocka_unit_test(test_an_origin_replaces_only_a_follower_that_is_hardly_quicker),
         cmocka_unit_test(test_the_appends_of_several_groups_are_due_together),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

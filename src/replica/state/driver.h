@@ -26,7 +26,7 @@ struct driver {
     uint64_t dormant_ns;    /* when a host last became dormant or left */
     struct skein_list due;  /* signalled hosts */
     struct skein_list held; /* groups with a write that did not fit into the log's queue */
-    struct wave wave;
+    struct wave wave, read_wave;
     struct peer_table *nodes;      /* the table of nodes, in a shared driver; may be NULL */
     struct peer_table *peer_table; /* that table, if it has a failure detector; else NULL */
     uint64_t timing_warning_ns;    /* the earliest time for the next warning (peer/status_msg.c) */

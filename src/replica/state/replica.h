@@ -66,7 +66,7 @@ struct peer_view {
     /* beat_rank_next for the previous tick; REPLICA_NO_RANK if the peer did not answer. */
     uint64_t beat_rank;
     uint64_t accepted_index; /* deferred_append.h: the last index that it acknowledged */
-    uint64_t accepted_order; /* the value of replica.accepted_count at that acknowledgement */
+    uint64_t accepted_ns;    /* when it did so, less any head start */
     struct snapshot_send *send;
     uint32_t send_refusals;  /* consecutive snapshot transfers that were refused or failed */
     uint64_t send_after_ns;  /* the earliest time for the next transfer */
@@ -139,7 +139,7 @@ struct replica {
     uint64_t edition_drain_until_ns;   /* see edition_drains_locks; 0: not begun */
 
     struct peer_view views[REPLICA_NODES_MAX];
-    uint64_t accepted_count; /* the number of acknowledgements from all peers */
+    uint64_t accepted_ns; /* the time of the last acknowledgement from any peer */
     struct returning writers;
     struct member_change change;
     struct replica_pending_change pending_change;

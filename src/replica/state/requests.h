@@ -117,6 +117,8 @@ struct wave {
      * since. */
     uint64_t asked, awaited;
     uint64_t linger_end_ns; /* when the wave stops waiting for those nodes */
+    uint64_t joined_ns;     /* the coarse time at which the last read joined */
+    uint64_t shared_until;  /* the waves before this number wait for returning readers */
 };
 
 /* ---- peer/balance.h ---- */

@@ -21,7 +21,8 @@ struct attempt {
     struct delivery delivery;
     enum delivery_action next; /* the next action for the caller's fiber, which waits on `wake` */
     struct skein_waitq *wake;
-    bool is_local; /* the call goes to the replica on this shard */
+    bool is_local;       /* the call goes to the replica on this shard */
+    uint32_t wave_count; /* the size of the wave for which it has waited, or 0 */
     struct backoff backoff;
     uint64_t retry_ns, sent_ns, until_ns, deadline_ns;
     uint64_t patience_ns; /* the timeout of the first attempt, if the call is safe to repeat */
@@ -76,6 +77,8 @@ struct partition_hint *call_set_hint(struct partition_shard *shard, uint32_t par
 /* call_forget_refusal - a call is on its way to @partition, and may find the leader that an earlier
  * call lacked. Cancelling it for that lack would lose its reply. */
 void call_forget_refusal(struct partition_shard *shard, uint32_t partition);
+/* call_joins_wave - whether @call should wait for this shard's next wave (replica/wave.h). */
+bool call_joins_wave(struct partition_shard *shard, const struct partition_call *call);
 /* call_choose - set the attempt's lane and its node, which is 0 if there is none to call. */
 void call_choose(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns);
 

@@ -16,6 +16,7 @@
 #include "replica/locks/protocol.h"
 #include "replica/reconfig/steer.h"
 #include "replica/slow_line.h"
+#include "replica/wave.h"
 #include "peer/timeouts.h"
 #include "skein/timer.h"
 #include "skein/unstable/shard.h"
@@ -284,6 +285,8 @@ transmit(struct partition_shard *shard, struct attempt *attempt, uint64_t now_ns
     head[12] = call->is_unconfirmed ? CALL_UNCONFIRMED : (uint8_t)call->level;
     if (call->prefers_local && attempt->node == shard->node)
         head[12] = CALL_PREFERS_LOCAL;
+    if (attempt->wave_count > 0 && attempt->node == shard->node)
+        head[12] |= CALL_HAS_WAITED;
     wire_store(head + 13, call->generation, 4);
     wire_store(head + 17, call->stale_ns, 8);
     wire_store(head + 25, call->session, 8);
@@ -810,6 +813,22 @@ call_home(const struct partition_shard *shard, struct partition_call *call, uint
     end_call(shard, &attempt, 0);
 }
 
+/* Like run, for a lone call that first waits for this shard's next wave. */
+static int
+run_in_wave(struct partition_shard *shard, struct attempt *attempt, uint64_t deadline_ns)
+{
+    struct driver *driver = shard->part_replica_options.driver;
+    struct wave_member member = {0};
+    int rc = wave_await(driver, &member, &attempt->call->call, deadline_ns);
+    if (rc < 0)
+        return rc == -SKEIN_ECANCELED ? rc : 0;
+    attempt->wave_count = (uint32_t)rc;
+    sometimes_if(attempt->wave_count > 1, "routing.call_in_wave");
+    rc = run(shard, attempt, 1, deadline_ns);
+    wave_end_call(driver, &member, attempt->call->call.kind);
+    return rc;
+}
+
 static void
 call_any(struct partition_shard *shard, struct partition_call *calls, uint32_t count,
          uint64_t deadline_ns)
@@ -821,7 +840,11 @@ call_any(struct partition_shard *shard, struct partition_call *calls, uint32_t c
     skein_waitq_init(&wake);
     for (uint32_t i = 0; i < count; i++)
         attempt_init(&attempts[i], &calls[i], &wake);
-    int rc = count > 0 ? run(shard, attempts, count, deadline_ns) : 0;
+    int rc = 0;
+    if (count == 1 && call_joins_wave(shard, calls))
+        rc = run_in_wave(shard, attempts, deadline_ns);
+    else if (count > 0)
+        rc = run(shard, attempts, count, deadline_ns);
     for (uint32_t i = 0; i < count; i++)
         end_call(shard, &attempts[i], rc);
     if (attempts != on_stack)

@@ -5,12 +5,15 @@
 #include "replica/inspect.h"
 #include "peer/liveness/peer_table.h"
 #include "replica/reconfig/steer.h"
+#include "replica/wave.h"
 #include "skein/shard.h"
 #include "skein/timer.h"
 
 /* A call that waits for a leader is refused several times within this time. An older refusal says
  * nothing, because no call may have followed it. */
 #define LEADERLESS_NS (250 * MS_NS)
+/* Another shard counts as having clients for this long after a command from it. */
+#define VISITED_NS (20 * MS_NS)
 
 const struct partition_hint *
 call_hint(const struct partition_shard *shard, uint32_t partition)
@@ -207,22 +210,50 @@ choose(struct partition_shard *shard, const struct choices *choices, const struc
     return suspect || !delivery_is_repeatable(&attempt->delivery) ? suspect : silent;
 }
 
-/* Whether a read should first go to this node's own replica on another shard, instead of to @best,
- * the preferred node. That replica depends on reaching @best, so it is tried only if choose() has
- * found @best usable. */
+static bool
+votes_on_other_shard(struct partition_shard *shard, uint32_t id)
+{
+    if (!shard->map || partition_local(shard, id))
+        return false;
+    struct partition *partition = partition_map_find(shard->map, id);
+    const struct partition_holder *own =
+        partition ? partition_holder(partition, shard->node) : NULL;
+    return own && own->role == PARTITION_VOTER;
+}
+
+/* If other shards have clients too, each receiver must merge their calls into waves of its own. A
+ * write in a session is usually a step of a transaction, whose locks should not wait. */
+bool
+call_joins_wave(struct partition_shard *shard, const struct partition_call *call)
+{
+    const struct replica_call *inner = &call->call;
+    if (shard->host->shard_count == 1 || call->op != PARTITION_SUBMIT || call->home || call->node)
+        return false;
+    bool is_plain_write = inner->kind == REPLICA_WRITE && !inner->session && !inner->sequence;
+    bool needs_round = inner->kind == REPLICA_READ && inner->level == REPLICA_LINEARIZABLE &&
+                       !inner->is_unconfirmed;
+    return (is_plain_write || needs_round) &&
+           skein_coarse_now_ns() >= shard->visited_ns + VISITED_NS &&
+           votes_on_other_shard(shard, call->partition) &&
+           !partition_lacks_leader(shard, call->partition) &&
+           wave_takes_calls(shard->part_replica_options.driver);
+}
+
+/* Whether a call should first go to this node's own replica on another shard, instead of to @best,
+ * the preferred node. A read can be answered there, and the writes of a wave then share that
+ * shard's sync. That replica depends on reaching @best, so it is tried only if choose() has found
+ * @best usable. */
 static bool
 tries_own_replica(struct partition_shard *shard, const struct attempt *attempt, uint32_t best,
                   uint64_t now_ns)
 {
     const struct partition_call *call = attempt->call;
-    if (!call->call.prefers_local || attempt->count > 0 || call->node || !shard->map ||
+    bool shares_sync = call->call.kind == REPLICA_WRITE && attempt->wave_count > 1;
+    if (!(call->call.prefers_local || shares_sync) || attempt->count > 0 || call->node ||
         attempt->node != best || best == shard->node ||
         now_ns < call_hint(shard, call->partition)->own_after_ns)
         return false;
-    struct partition *partition = partition_map_find(shard->map, call->partition);
-    const struct partition_holder *own =
-        partition ? partition_holder(partition, shard->node) : NULL;
-    return own && own->role == PARTITION_VOTER && !partition_local(shard, call->partition);
+    return votes_on_other_shard(shard, call->partition);
 }
 
 uint32_t

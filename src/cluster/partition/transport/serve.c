@@ -8,6 +8,7 @@
 #include "replica/inspect.h"
 #include "replica/outcome.h"
 #include "replica/replica.h"
+#include "replica/wave.h"
 #include "skein/group.h"
 
 #define WORKING_NS (200 * MS_NS)
@@ -23,7 +24,7 @@ struct served {
     uint64_t id, deadline_ns;
     struct partition_call call;
     struct order_stamp stamp;
-    bool is_numbered, is_traced;
+    bool is_numbered, is_traced, has_waited;
     struct skein_trace_context trace;
     struct trace_stages stages;
 };
@@ -233,6 +234,8 @@ decode(struct bytes body, struct served *served)
     const uint8_t *trace = served->is_traced ? wire_get_raw(&in, sizeof served->trace) : NULL;
     if (trace)
         memcpy(&served->trace, trace, sizeof served->trace);
+    served->has_waited = level & CALL_HAS_WAITED;
+    level &= (uint8_t)~CALL_HAS_WAITED;
     call->is_unconfirmed = kind == REPLICA_READ && level == CALL_UNCONFIRMED;
     call->prefers_local = kind == REPLICA_READ && level == CALL_PREFERS_LOCAL;
     if (call->is_unconfirmed || call->prefers_local)
@@ -298,6 +301,20 @@ unpack(struct served *served)
     return 0;
 }
 
+/* Starts a plain command, which needs no fiber. */
+static int
+start_command(struct served *served)
+{
+    struct partition_shard *shard = served->shard;
+    const struct replica_call *call = &served->call.call;
+    if (served->from == shard->node && served->from_shard != shard->index)
+        shard->visited_ns = skein_coarse_now_ns();
+    int rc = replica_start(call, served->deadline_ns, on_done, served);
+    if (rc == 0 && served->has_waited)
+        wave_hasten(shard->part_replica_options.driver, call->kind);
+    return rc;
+}
+
 void
 serve_on_call(struct partition_shard *shard, const struct peer_head *head, struct bytes body)
 {
@@ -325,7 +342,7 @@ serve_on_call(struct partition_shard *shard, const struct peer_head *head, struc
         rc = -SKEIN_ESTALE;
     if (rc == 0 && served->call.op == PARTITION_SUBMIT && head->subject != PARTITION_DIRECTORY &&
         !served->is_traced && !call_is_long(shard, call))
-        rc = replica_start(call, served->deadline_ns, on_done, served);
+        rc = start_command(served);
     else if (rc == 0 && skein_spawn_at(SKEIN_PRIORITY_CRITICAL, served->scope, "partition-call",
                                        serve_main, served, SKEIN_STACK_LARGE) < 0)
         rc = -SKEIN_EBUSY;

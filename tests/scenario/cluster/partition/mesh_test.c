@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Goal: the queues between nodes keep their limits, and a dead peer is noticed. A call finds the
- * one replica that it can reach, and follows the map.
+ * one replica that it can reach, and follows the map. The calls of many clients share packets.
  */
 #include <stdlib.h>
 
 #include "tests/scenario/fixture/partitions.h"
 #include "replica/white_box.h"
-#include "sim/world/net/net.h"
+#include "sim/world/net/net_internal.h"
 
 #define MIB ((size_t)1 << 20)
 
@@ -236,4 +236,131 @@ PARTITION_SCENARIO(refuse_unstamped_writes, {1, .manual = true}, SKEIN_PARTITION
     sleep_ms(200);
     EXPECT_IS(read_counter(1), t.counts[1]);
     bytes_unref(&call.call.command);
+}
+
+/* ---- waves ---- */
+
+#define CLIENT_COUNT 48u
+#define ROUND_COUNT 20u
+
+/* Each request is for a random counter, and must see all that was acknowledged before it. */
+static void
+client_main(void *writes)
+{
+    for (uint32_t i = 0; i < ROUND_COUNT; i++) {
+        uint8_t key = (uint8_t)(skein_random() % SIM_COUNTER_COUNT);
+        uint64_t before = t.counts[key], value = 0;
+        if (!*(const bool *)writes) {
+            EXPECT(read_counter(key) >= before);
+            continue;
+        }
+        EXPECT(skein_partitions_write(t.node, &key, 1, &key, 1, &value, 8, soon()) == 8);
+        EXPECT(value > before);
+        t.counts[key]++;
+    }
+}
+
+static uint64_t
+count_packets(void)
+{
+    uint64_t count = 0;
+    for (uint32_t from = 1; from <= ROOT_COUNT; from++)
+        for (uint32_t to = 1; to <= ROOT_COUNT; to++)
+            count += host_of(1)->world->net->send_counts[from][to];
+    return count;
+}
+
+static void
+start_clients(struct skein_scope *scope, const bool *writes)
+{
+    for (uint32_t i = 0; i < CLIENT_COUNT; i++)
+        EXPECT(skein_spawn(scope, "client", client_main, (void *)(uintptr_t)writes,
+                           SKEIN_STACK_LARGE) == 0);
+}
+
+/* **Returns** the packets between the nodes for one request of each client. */
+static uint64_t
+run_clients(bool writes)
+{
+    struct skein_scope scope;
+    uint64_t before = count_packets();
+    skein_scope_init(&scope);
+    start_clients(&scope, &writes);
+    skein_scope_join(&scope);
+    return (count_packets() - before) / ROUND_COUNT;
+}
+
+static void
+settle_on_lan(void)
+{
+    struct sim_net_options *net = sim_net_options(host_of(1)->world->net);
+    net->latency_ns_min = 50000;
+    net->latency_ns_max = 100000;
+    net->tail_per_mille = 0;
+    net->piece_bytes_max = UINT64_C(1) << 40;
+    for (uint32_t number = 1; number <= ROOT_COUNT; number++)
+        sim_disk_faults(disk_of(number))->is_steady = true;
+    settle(ROOT_COUNT);
+    await_leaders();
+    increment_all();
+}
+
+/* Half of the partitions are on another shard than the clients. If that shard formed its own waves,
+ * a round would take about 24 packets. */
+PARTITION_SCENARIO(clients_share_packets, {3, .partition_count = 8})
+{
+    settle_on_lan();
+    EXPECT_IN(run_clients(true), 1, 17);
+    EXPECT_IN(run_clients(false), 1, 21);
+    increment_all();
+}
+
+/* Requests that wait in waves are neither lost nor repeated when a node of leaders is cut off. */
+PARTITION_SCENARIO(waves_outlast_a_leader, {3, .partition_count = 8})
+{
+    static const bool writes = true, reads = false;
+    struct skein_scope scope;
+    settle_on_lan();
+    skein_scope_init(&scope);
+    start_clients(&scope, &writes);
+    start_clients(&scope, &reads);
+    sleep_ms(3);
+    EXPECT(scope.live_count > 0);
+    isolate(3);
+    skein_scope_join(&scope);
+    heal();
+    increment_all();
+}
+
+static void
+write_until_cancelled(void *arg)
+{
+    const uint8_t *key = arg;
+    uint64_t value;
+    EXPECT(skein_partitions_write(t.node, key, 1, key, 1, &value, 8, soon()) == -SKEIN_ECANCELED);
+}
+
+/* A call for another shard that gives up before its wave leaves is never applied. */
+PARTITION_SCENARIO(giving_up_in_a_wave, {3, .partition_count = 8})
+{
+    struct partition_shard *shard = partitions_of(1)->shards[0];
+    struct group_commit *wave = &shard->part_replica_options.driver->wave.commit;
+    struct skein_scope scope;
+    uint64_t value;
+    uint8_t key = 0;
+    settle_on_lan();
+    while (partition_local(shard, owner_of(key)->id))
+        EXPECT(++key < SIM_COUNTER_COUNT);
+    wave->expected_count = wave->expected_client_count = 3;
+    wave->end_ns = SKEIN_NEVER;
+    skein_scope_init(&scope);
+    EXPECT(skein_spawn(&scope, "client", write_until_cancelled, &key, SKEIN_STACK_LARGE) == 0);
+    EXPECT_IS(skein_partitions_write(t.node, &key, 1, &key, 1, &value, 8, skein_deadline_in(MS_NS)),
+              -SKEIN_ENOLEADER);
+    EXPECT(wave->held_count == 1);
+    skein_scope_cancel(&scope);
+    skein_scope_join(&scope);
+    EXPECT(wave->held_count == 0 && wave->held_bytes == 0);
+    wave->end_ns = 0;
+    increment_all();
 }
