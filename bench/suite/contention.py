@@ -17,8 +17,9 @@ MANY_KEYS = ("--keys", "1000000")
 
 
 @contextmanager
-def partitioned(session: Session, program: str, count: int = 8, flags: Sequence[str] = ()) -> Iterator[Server]:
-    with peers.Measured(program, 3, "--shards", "1", "--partitions", str(count), *flags) as group:
+def partitioned(session: Session, program: str, count: int = 8, flags: Sequence[str] = (),
+                shards: Sequence[str] = ("--shards", "1")) -> Iterator[Server]:
+    with peers.Measured(program, 3, *shards, "--partitions", str(count), *flags) as group:
         def is_settled() -> bool:
             shown = json.loads(output(program, "cluster", "partitions", "--json", "--connect",
                                       f"127.0.0.1:{group.base + 1}", statuses=(0, 1)) or "{}")

@@ -103,6 +103,21 @@ def workers(session: Session) -> None:
         session.target(f"{WORKER_COUNT} BullMQ workers on {name}, to one durable {peer.name}", rates, 1, 1.3)
 
 
+def partition_costs(session: Session) -> None:
+    """50 clients without pipelines use one of three nodes, which have 8 partitions or none. CPU time is that
+    of all three nodes for one command."""
+    rows = session.table("load", "shards", "CPU on 8 partitions, µs", "without partitions", "ratio")
+    for name, flags in ("one", ("--shards", "1")), ("default", ()):
+        with (servers.skein(session, 3, flags) as whole,
+              partitioned(session, session.program("skein"), shards=flags) as divided):
+            warmed = {"divided": divided.warm(), "whole": whole.warm()}
+            for command, floor, goal in (SET, 2.8, 1.8), (GET, 2.4, 1.5):
+                runs = take_turns(session, warmed, *command, *shape(50, 1))
+                what, costs = f"{command[0]} 50x1", ratios(runs["divided"], runs["whole"], "cpu_us")
+                rows.append([what, name, *(median(one, "cpu_us") for one in runs.values()), spread(costs)])
+                session.target(f"CPU of {what} on 8 partitions, to none, shards: {name}", costs, floor, goal, at_most=True)
+
+
 def partitions(session: Session) -> None:
     """The loads above run on three nodes with partitions and one shard each, and the clients use one
     node. The nodes without partitions have one shard for the commands, and default settings for the
