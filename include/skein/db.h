@@ -232,10 +232,13 @@ struct skein_db_options {
  *     mysql://user:password@host:3306/name?sslmode=verify-full&sslrootcert=ca.pem
  *     sqlite:data/app.db
  *
- * sslmode=require refuses a server without TLS, and sslmode=disable turns TLS off. With
- * sslrootcert, the default is verify-full. Percent-encode ? and % in an SQLite path. Several hosts
- * are tried in order, and a silent one is given up after connect_timeout seconds, or after half the
- * time until the deadline if that is shorter.
+ * The default sslmode is verify-full, which trusts the system's authorities unless sslrootcert or
+ * libpq's root.crt names others. Only for a Unix socket, localhost or a loopback address without
+ * sslrootcert is it prefer, which accepts any server, with or without TLS. PostgreSQL has one mode
+ * for all hosts of a URL, and obeys PGSSLMODE. sslmode=require accepts any server that has TLS, and
+ * sslmode=disable turns TLS off. Percent-encode ? and % in an SQLite path. Several hosts are tried
+ * in order, and a silent one is given up after connect_timeout seconds, or after half the time
+ * until the deadline if that is shorter.
  *
  * @out_why: NULL, or receives the cause of an error and its fix.
  * **Returns** 0; -SKEIN_EINVALID for a malformed URL or option; -EOPNOTSUPP if the build lacks that
@@ -517,7 +520,7 @@ void skein_db_pool_stats_read(const struct skein_db_pool *pool,
  * NaN and infinity become null. Other types than those above become strings, so cast an array of an
  * enum to text[]. The whole text may be nested 128 levels deep.
  *
- * **Returns** their number.
+ * **Returns** their number; -SKEIN_EINVALID if two columns have the same name.
  */
 int64_t skein_db_json_rows(struct skein_db *db, struct skein_json *json, const char *key,
                            const char *sql, const struct skein_db_value *params, size_t param_count,

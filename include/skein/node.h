@@ -418,8 +418,8 @@ struct skein_admin *skein_node_admin(struct skein_node *node);
 
 /*
  * skein_node_backup - write the state of all partitions atomically to the local file @path, for
- * `skein snapshot restore`. It holds every write acknowledged before the call, and each partition
- * as of one instant. **Runs on** shard 0 of any node but a witness, suspends.
+ * `skein snapshot restore`. It holds every write acknowledged before the call, and is of one
+ * instant across all partitions. **Runs on** shard 0 of any node but a witness, suspends.
  * **Returns** 0, or with a line in @out_why: -EOPNOTSUPP on a witness; an error of
  * skein_replica_backup.
  */
