@@ -11,6 +11,7 @@
  *   where to dial the node, and which key it must prove    this header
  *   which new key the node's listed key has endorsed       peer/rotation.h
  *   what the node has said about itself                    peer/profile.h
+ *   what it has last reported                              peer/reports.h
  *   whether the node answers                               peer/liveness/peer_table.h
  *
  * The table does not decide who belongs to the cluster. The layers above *list* nodes in it, and

@@ -23,12 +23,12 @@
 /* The newest that this build's replica reads; the machine says its own (replica/machine.h). */
 #define REPLICA_EDITION_LOG 10u
 #define REPLICA_EDITION_COMPARES 2u  /* sessions_compare */
-#define REPLICA_EDITION_KEYS 3u      /* rosters of version 2; in force only where they are needed */
-#define REPLICA_EDITION_CONTROL 4u   /* replica/control.h; in force from its first use */
-#define REPLICA_EDITION_DIGESTS 5u   /* replica/digest.h; it comes with the one before */
-#define REPLICA_EDITION_RANGES 6u    /* digest_begin_range; likewise */
+#define REPLICA_EDITION_KEYS 3u      /* rosters of version 2 */
+#define REPLICA_EDITION_CONTROL 4u   /* replica/control.h */
+#define REPLICA_EDITION_DIGESTS 5u   /* replica/digest.h */
+#define REPLICA_EDITION_RANGES 6u    /* digest_begin_range */
 #define REPLICA_EDITION_DELTAS 6u    /* replica/divide.h */
-#define REPLICA_EDITION_OUTCOMES 7u  /* replica/outcome.h; in force once all members read it */
+#define REPLICA_EDITION_OUTCOMES 7u  /* replica/outcome.h */
 #define REPLICA_EDITION_SEQUENCER 7u /* replica/sequencer.h */
 #define REPLICA_EDITION_SERVICES 8u  /* docs/design/services.md */
 #define REPLICA_EDITION_UNDO 9u      /* replica/api/adapter_undo.c */
