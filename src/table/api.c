@@ -319,7 +319,7 @@ skein_table_get(struct skein_table *table, const void *key, size_t key_bytes,
     if (guard && guard->is_foreign)
         note_lookup(guard, key, key_bytes, rc == 0);
     if (guard && guard->on_found && rc == 0)
-        guard->on_found(key ? key : "", key_bytes);
+        guard->on_found(key, key_bytes);
     if (guard && guard->lookups) {
         wire_put_u32(guard->lookups, (uint32_t)key_bytes);
         wire_put_raw(guard->lookups, key, key_bytes);

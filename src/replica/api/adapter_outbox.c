@@ -85,6 +85,7 @@ static void
 note_found(const void *row_key, size_t count)
 {
     const void *key = NULL;
+    row_key = row_key ? row_key : ""; /* a lookup may pass NULL for the empty key */
     size_t key_bytes = adapter_routing_key(adapter_running()->adapter,
                                            bytes_borrow(row_key, count))(row_key, count, &key);
     if (!key || key_bytes == 0) /* every partition has such a row */
