@@ -461,6 +461,37 @@ damaged_text_does_no_harm(void **state)
     }
 }
 
+struct review {
+    const char *text, *words[40];
+    uint8_t word_count;
+    double score;
+};
+SKEIN_STRUCT(review, SKEIN_MEMBER(text), SKEIN_ARRAY(words, word_count),
+             SKEIN_MEMBER(score, SKEIN_OR_ZERO))
+
+/* The quick reader gives up at the real number, or at too many texts, after it has seen the others.
+ */
+static void
+a_text_needs_its_memory_only_once(void **state)
+{
+    for (unsigned round = 0; round < 160; round++) {
+        const unsigned word_count = 1 + round / 4;
+        char text[2000], *at = text + sprintf(text, "{\"text\":\"%01023d\",\"words\":", 0);
+        for (unsigned i = 0; i < word_count; i++)
+            at += sprintf(at, "%c\"%u\"", i == 0 ? '[' : ',', i);
+        strcpy(at, round & 1 ? "],\"score\":1.5}" : "]}");
+        struct review review;
+        SKEIN_LOCAL_ARENA(own);
+        own.bytes_max = 1024 + 16 * word_count;
+        assert_int_equal(skein_struct_read(SKEIN_AS(review, &review), round & 2 ? JSON : RECORD,
+                                           text, strlen(text), &own, NULL),
+                         0);
+        assert_true(strlen(review.text) == 1023 && review.word_count == word_count);
+        for (unsigned i = 0; i < word_count; i++)
+            assert_int_equal(strtoul(review.words[i], NULL, 10), i);
+    }
+}
+
 static void
 memory_is_limited(void **state)
 {
@@ -505,6 +536,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(wrong_values_are_explained),
         cmocka_unit_test(what_would_be_lost_is_not_written),
+        cmocka_unit_test(a_text_needs_its_memory_only_once),
         cmocka_unit_test(memory_is_limited),
         cmocka_unit_test(ordinary_input_is_accepted),
         cmocka_unit_test(each_encoding_has_its_form),

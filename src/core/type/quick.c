@@ -39,10 +39,25 @@ is_uint32(const struct skein_field *field)
  * step needs to compare its place with the end, and a wide load never passes the copy. */
 #define PADDING_BYTES 32
 #define SHORT_TEXT_BYTES 480
+#define DEFERRED_COUNT_MAX 32
+
+/* An arena gives nothing back, so the general reader would have less room after this one has given
+ * up. Text for an arena with a limit is therefore copied only once the whole value has been read.
+ */
+struct deferred {
+    size_t count;
+    struct deferred_text {
+        const struct skein_field *field;
+        char *item;
+        const char *data;
+        size_t bytes;
+    } texts[DEFERRED_COUNT_MAX];
+};
 
 struct input {
     const char *limit; /* the end of the padding */
     struct skein_arena *arena;
+    struct deferred *deferred;
     bool is_stored; /* or else it is ordinary JSON */
 };
 
@@ -153,7 +168,12 @@ read_item(const struct input *in, const char *at, const struct skein_field *fiel
     if (!close || field->kind != SKEIN_KIND_TEXT || !in->arena)
         return NULL;
     const size_t bytes = (size_t)(close - at - 1);
-    return scalar_read(field, item, at + 1, bytes, in->arena) == 0 ? close + 1 : NULL;
+    if (in->arena->bytes_max == SIZE_MAX)
+        return scalar_read(field, item, at + 1, bytes, in->arena) == 0 ? close + 1 : NULL;
+    if (in->deferred->count == DEFERRED_COUNT_MAX)
+        return NULL;
+    in->deferred->texts[in->deferred->count++] = (struct deferred_text){field, item, at + 1, bytes};
+    return close + 1;
 }
 
 static __attribute__((noinline)) const char *
@@ -288,9 +308,16 @@ type_read_quickly(const struct skein_type *type, void *out_value, enum skein_enc
     mem_copy(copy, text, bytes);
     memset(copy + bytes, 0, PADDING_BYTES);
     memset(out_value, 0, type->bytes);
-    const struct input in = {copy + bytes + PADDING_BYTES, arena, encoding != SKEIN_ENCODING_JSON};
+    struct deferred deferred;
+    deferred.count = 0;
+    const struct input in = {copy + bytes + PADDING_BYTES, arena, &deferred,
+                             encoding != SKEIN_ENCODING_JSON};
     const char *end = read_struct(&in, copy, type, out_value, 0);
-    const bool is_whole = end && skip_spaces(end) == copy + bytes;
+    bool is_whole = end && skip_spaces(end) == copy + bytes;
+    for (size_t i = 0; i < deferred.count && is_whole; i++) {
+        const struct deferred_text *one = &deferred.texts[i];
+        is_whole = scalar_read(one->field, one->item, one->data, one->bytes, arena) == 0;
+    }
     if (copy != short_copy)
         mem_free(copy);
     return is_whole;
