@@ -104,6 +104,9 @@ window_adapt(struct msgt_window *window, bool has_starved, uint64_t now_ns)
         else
             window->count_max =
                 msg_max(window->taken_count * WINDOW_NS / elapsed_ns, window->count_max / 2);
+        /* Lone messages end a quick succession, but are too few for window_count to notice. */
+        if (window->taken_count > 0 && window->taken_count < WINDOW_COUNT_MIN)
+            window->quick_count = 0;
         window->taken_count = 0;
         window->period_ns = now_ns;
     } else if (window->taken_count > window->count_max) {
