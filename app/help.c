@@ -142,7 +142,8 @@ static const struct page pages[] = {
      "  $ skein outbox\n"
      "  $ skein outbox retry --all --handler charge\n",
      {COMMON(API, {"limit", "the most messages to list"}, {"all", "retry or drop all of them"},
-             {"handler", "with --all, only those for this handler"})}},
+             {"handler", "only those for this handler"},
+             {"waiting", "those that wait for a handler, and not failed ones"})}},
     {"key", "  $ skein key new node.key\n"
             "  $ skein key show node.key\n"},
     {"relay",
