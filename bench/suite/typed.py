@@ -66,10 +66,13 @@ def tables(session: Session) -> None:
 
     runs = session.turns(["table"], measure)["table"]
     rows = session.table("a table of numbers in C++", "typed, ns", "bare table", "std::map", "ratio")
-    for call, floor, goal in ("put", 3, 1.5), ("get", 2, 1):
-        costs = [run[call] / run[f"map-{call}"] for run in runs]
-        rows.append([call, median(runs, call), median(runs, f"bare-{call}"), median(runs, f"map-{call}"), spread(costs)])
-        session.target(f"{call} in a typed table of numbers, to std::map", costs, floor, goal)
+    for order in "strided", "shuffled":
+        for call, floor, goal in ("put", 3, 1.5), ("get", 2, 1):
+            name = f"{call}-{order}"
+            costs = [run[name] / run[f"map-{name}"] for run in runs]
+            rows.append([f"{call}, {order} keys", *(median(runs, side + name) for side in ("", "bare-", "map-")),
+                         spread(costs)])
+            session.target(f"{call} of {order} keys in a typed table of numbers, to std::map", costs, floor, goal)
 
 
 def compiling(session: Session) -> None:
@@ -93,7 +96,8 @@ def compiling(session: Session) -> None:
 def typed(session: Session) -> None:
     """A request's CPU time is that of three nodes with one shard each, which sync every write, while
     50 clients use the leader over HTTP/1.1. The version by hand stores its structs as they are in
-    memory. The table has 100,000 rows, and one command uses them all in a scattered order."""
+    memory. The table has 100,000 rows, and one command uses them all: first at a fixed stride, in the
+    order in which they were added, and then shuffled."""
     requests(session)
     tables(session)
     compiling(session)

@@ -2,9 +2,12 @@
 // The CPU time of put and get on 100,000 numbers, in a typed table within one command, and in a
 // std::map, and in the bare table below it. It prints the nanoseconds of each, and takes the flags
 // of one node.
+#include <algorithm>
 #include <cstring>
 #include <ctime>
 #include <map>
+#include <random>
+#include <vector>
 
 #include "skein/node.hpp"
 #include "skein/node_cluster.h"
@@ -21,17 +24,28 @@ double cpu_ns()
     return 1e9 * static_cast<double>(now.tv_sec) + static_cast<double>(now.tv_nsec);
 }
 
-// The first turn of `put` adds the rows, so the best turn replaces them.
-template <class F> void print_best(const char *name, F fn)
+template <class F> void print_best(const char *name, const char *order, const std::vector<uint32_t> &keys, F fn)
 {
     double best_ns = HUGE_VAL;
     for (int turn = 0; turn < 5; turn++) {
         const double begun_ns = cpu_ns();
-        for (uint64_t i = 0; i < row_count; i++)
-            fn(i * 7919 % row_count);
+        for (uint32_t key : keys)
+            fn(key);
         best_ns = std::min(best_ns, cpu_ns() - begun_ns);
     }
-    std::printf("%s %.1f\n", name, best_ns / row_count);
+    std::printf("%s-%s %.1f\n", name, order, best_ns / row_count);
+}
+
+// The first turn of `put` adds the rows, so the best turn replaces them. In the order of adding, a
+// std::map reads its nodes in the order of their addresses, so a shuffled order is measured too.
+template <class F> void print_best(const char *name, F fn)
+{
+    std::vector<uint32_t> keys(row_count);
+    for (uint64_t i = 0; i < row_count; i++)
+        keys[i] = static_cast<uint32_t>(i * 7919 % row_count);
+    print_best(name, "strided", keys, fn);
+    std::shuffle(keys.begin(), keys.end(), std::mt19937_64(row_count));
+    print_best(name, "shuffled", keys, fn);
 }
 
 struct Measure {
