@@ -167,17 +167,11 @@ json_t *rebuild_amended_fingerprints(struct rebuild *rebuild);
 bool rebuild_check_access(struct rebuild *rebuild);
 /* rebuild_send_access - put REBUILD_AMENDMENTS into the founder's emptied directory. */
 bool rebuild_send_access(struct rebuild *rebuild);
-/* rebuild_may_restore_blindly - whether a restore that knows nothing of the present may take the
- * access rights of the backup at @path, which has @registry and @log_edition. If it has any, they
- * are listed on standard error. @registry may be NULL. */
-bool rebuild_may_restore_blindly(const char *path, struct table *registry, uint32_t log_edition);
 
 /* ---- rebuild_etcd.c ---- */
 
 /* rebuild_etcd_learn - update `etcd_present` from the backup at @path, if that can be read. */
 bool rebuild_etcd_learn(struct rebuild *rebuild, const char *path);
-/* rebuild_etcd_list_users - add a line for each user of @path, if it is a backup of skein-etcd. */
-void rebuild_etcd_list_users(const char *path, struct lines *users);
 /* rebuild_etcd_amend - ask the cluster, which still runs, for its users, and make `amended`. */
 bool rebuild_etcd_amend(struct rebuild *rebuild);
 /* rebuild_etcd_forget - delete the users that the folder has kept for a repeated run. */

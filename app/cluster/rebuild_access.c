@@ -18,19 +18,12 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "app/backup/snapshot/rdb.h"
 #include "app/cluster/rebuild.h"
 #include "base/mem.h"
-#include "base/text/escape.h"
 #include "cluster/admin/access.h"
 #include "cluster/admin/fingerprints.h"
 #include "http/text.h"
-#include "replica/edition.h"
 #include "table/table.h"
-
-/* A backup from before this log edition restores with the command that its release has documented,
- * as all stored data must. */
-#define REFUSING_EDITION REPLICA_EDITION_TRIALS
 
 static struct table *
 open_records(struct bytes exported)
@@ -311,39 +304,6 @@ rebuild_check_access(struct rebuild *rebuild)
                       "keep those changes; install this version of skein on the machines, or give "
                       "--revert-access to bring the backup's access rights back",
                       rebuild->founder->machine.host);
-}
-
-bool
-rebuild_may_restore_blindly(const char *path, struct table *registry, uint32_t log_edition)
-{
-    json_t *records = admin_fingerprints(registry);
-    struct lines logins = {0};
-    char text[1024];
-    for (void *at = json_object_iter(records); at; at = json_object_iter_next(records, at)) {
-        const char *label = json_object_iter_key(at);
-        if (begins(label, "the user ") || begins(label, "the token ") ||
-            begins(label, "the grant "))
-            lines_add(&logins, "%s", label);
-    }
-    json_decref(records);
-    if (!snapshot_is_rdb(path))
-        rebuild_etcd_list_users(path, &logins);
-    bool refuses = logins.count > 0 && log_edition >= REFUSING_EDITION;
-    if (logins.count > 0)
-        fprintf(stderr,
-                "skein snapshot: %sa restore brings these back as the backup has them, even if "
-                "they were revoked or changed later:\n",
-                refuses ? "" : "warning: ");
-    for (size_t i = 0; i < logins.count; i++)
-        fprintf(stderr, "  - %s\n",
-                escape_name(logins.list[i], strlen(logins.list[i]), text, sizeof text));
-    if (refuses)
-        fprintf(stderr,
-                "Nothing was restored. Give --revert-access, and repeat those revocations and "
-                "changes before clients\ncan reach the cluster. In the folder of skein setup, "
-                "skein backup restore keeps them for you.\n");
-    lines_deinit(&logins);
-    return !refuses;
 }
 
 /* ---- handing the decision to the founder ---- */

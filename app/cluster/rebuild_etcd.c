@@ -233,22 +233,6 @@ rebuild_etcd_learn(struct rebuild *rebuild, const char *path)
     return is_read;
 }
 
-void
-rebuild_etcd_list_users(const char *path, struct lines *users)
-{
-    struct rebuild_records rows = read_rows(path);
-    struct table *table = rows.table;
-    struct bytes key, value;
-    if (!table)
-        return;
-    struct table_cursor *cursor = table->ops->cursor_open(table, NULL, &(char){ROW_USER}, 1);
-    while (table->ops->cursor_next(cursor, &key, &value) == 0 && key.data[0] == ROW_USER)
-        lines_add(users, "the etcd user %.*s", (int)(key.count > 200 ? 200 : key.count - 1),
-                  (const char *)key.data + 1);
-    table->ops->cursor_close(cursor);
-    rebuild_records_deinit(&rows);
-}
-
 static bool
 ask_cluster(struct rebuild *rebuild)
 {

@@ -241,7 +241,7 @@ class Compare(Case):
         backup, cluster = self.folder / "backup", Cluster(PROGRAM, 1)
         self.addCleanup(cluster.close)
         backup.write_bytes(b"".join(response.blob for response in ours.Snapshot()))
-        subprocess.run([SKEIN, "snapshot", "restore", backup, f"--data={cluster.dir}/0", "--revert-access"], check=True, capture_output=True)
+        subprocess.run([SKEIN, "snapshot", "restore", backup, f"--data={cluster.dir}/0"], check=True, capture_output=True)
         found = []
         for client, old in zip((cluster.start()[0], theirs), written):
             read = client.Range(key=b"k").header.revision

@@ -369,8 +369,8 @@ class Operations(Case):
     def restore(self, backup, *flags):
         cluster = self.cluster(1, *flags)
         (cluster.dir / "backup").write_bytes(backup)
-        subprocess.run([SKEIN, "snapshot", "restore", cluster.dir / "backup", "--data", cluster.dir / "0",
-                        "--revert-access"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([SKEIN, "snapshot", "restore", cluster.dir / "backup", "--data", cluster.dir / "0"],
+                       check=True, stdout=subprocess.DEVNULL)
         return cluster.start()[0]
 
     def test_a_restore_revives_no_token(self):
@@ -380,11 +380,6 @@ class Operations(Case):
         node.AuthEnable()
         first = node.Authenticate(name="root", password="secret").token
         backup, ended = b"".join(response.blob for response in Client(node.port, token=first).Snapshot()), []
-        (folder := self.cluster(1).dir).joinpath("backup").write_bytes(backup)
-        refusal = subprocess.run([SKEIN, "snapshot", "restore", folder / "backup", "--data", folder / "0"],
-                                 capture_output=True, text=True, check=False)
-        self.assertEqual(refusal.returncode, 1)
-        self.assertIn("the etcd user root", refusal.stderr)
         # Two lives in a row make the same change of the same state.
         for life, name in enumerate(["root", "root", "app", "app"]):
             node = self.restore(backup) if life else node

@@ -9,7 +9,6 @@
 #include "kv/command/service.h"
 #include "kv/rdb/backup_format.h"
 #include "kv/rdb/rdb.h"
-#include "replica/edition.h"
 #include "skein/error.h"
 #include "skein/shard.h"
 
@@ -91,12 +90,9 @@ write_partitions(struct run *run)
         rdb_write_aux(
             &run->writer, KV_BACKUP_AUX_MISSING, text,
             (size_t)snprintf(text, sizeof text, "%" PRIu32, run->fetch.missing_slot_count));
-    if (content != KV_EXPORT_BACKUP)
-        return 0;
-    rdb_write_aux(&run->writer, KV_BACKUP_AUX_EDITION, text,
-                  (size_t)snprintf(text, sizeof text, "%u", REPLICA_EDITION_LOG));
-    rdb_write_aux(&run->writer, KV_BACKUP_AUX_PARTITIONS, text,
-                  (size_t)snprintf(text, sizeof text, "%" PRIu32, count));
+    if (content == KV_EXPORT_BACKUP)
+        rdb_write_aux(&run->writer, KV_BACKUP_AUX_PARTITIONS, text,
+                      (size_t)snprintf(text, sizeof text, "%" PRIu32, count));
     return 0;
 }
 

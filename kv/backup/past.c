@@ -81,8 +81,6 @@ write_file(const struct replay *replay, struct rdb_writer *writer)
         rc = kv_source_write_keys(writer, keys, (struct kv_slots){slots.first, slots.end - 1},
                                   KV_SOURCE_KEYS | (count++ == 0 ? KV_SOURCE_FUNCTIONS : 0));
     }
-    rdb_write_aux(writer, KV_BACKUP_AUX_EDITION, text,
-                  (size_t)snprintf(text, sizeof text, "%u", replica_edition(root).log));
     rdb_write_aux(writer, KV_BACKUP_AUX_PARTITIONS, text,
                   (size_t)snprintf(text, sizeof text, "%" PRIu32, count));
     rdb_write_end(writer);

@@ -6,7 +6,6 @@
  * (docs/design/formats.md). */
 #define KV_BACKUP_AUX_VERSION "skein-backup"
 #define KV_BACKUP_AUX_CLUSTER "skein-cluster"       /* the id in hexadecimal; before the registry */
-#define KV_BACKUP_AUX_EDITION "skein-edition"       /* the log edition, in decimal */
 #define KV_BACKUP_AUX_REGISTRY "skein-registry"     /* one row: u8 key bytes | key | value */
 #define KV_BACKUP_AUX_PARTITIONS "skein-partitions" /* their number, in decimal */
 #define KV_BACKUP_AUX_MISSING                                          \

@@ -120,8 +120,6 @@ add_aux(struct rdb_target *target, struct rdb_reader *reader, struct kv_arg name
         add_registry_row(loading->import, reader, value);
     for (size_t i = 0; equals(name, KV_BACKUP_AUX_PARTITIONS) && i < value.count; i++)
         *partition_count = *partition_count * 10 + (value.data[i] & 15);
-    for (size_t i = 0; equals(name, KV_BACKUP_AUX_EDITION) && i < value.count; i++)
-        loading->import->log_edition = loading->import->log_edition * 10 + (value.data[i] & 15);
     uint32_t *missing_count = &loading->import->missing_slot_count;
     for (size_t i = 0; equals(name, KV_BACKUP_AUX_MISSING) && i < value.count; i++)
         *missing_count = *missing_count * 10 + (value.data[i] & 15);

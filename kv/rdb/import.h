@@ -19,10 +19,9 @@ struct kv_import {
     bool is_checkpoint;      /* the counts are those of kv/backup/checkpoint_scan.h */
     bool has_new_streams;    /* as in struct rdb_reader */
     uint32_t stream_db; /* the database that the replication stream after the file has selected */
-    /* These come from the backup of a partitioned store, and are zero otherwise. */
+    /* These two come from the backup of a partitioned store, and are zero otherwise. */
     uint32_t partition_count;
     uint32_t missing_slot_count; /* of a partial backup */
-    uint32_t log_edition;        /* 0 up to release 0.10.0 */
     struct table *registry;      /* see replica/registry.h */
 };
 

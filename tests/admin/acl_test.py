@@ -311,9 +311,7 @@ def everywhere():
 
 def restored(backup, users):
     cluster = Cluster(SKEIN, 1)
-    refusal = cluster.run("snapshot", "restore", backup, "--data", cluster.dir / "1", status=1).stderr
-    assert "the user root" in refusal and "--revert-access" in refusal, refusal
-    cluster.run("snapshot", "restore", backup, "--data", cluster.dir / "1", "--revert-access")
+    cluster.run("snapshot", "restore", backup, "--data", cluster.dir / "1")
     with cluster:
         assert is_closed_to_anybody(cluster, 1)
         assert client(cluster, 1, "root", "toor")("ACL", "LIST") == users

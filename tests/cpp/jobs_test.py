@@ -312,7 +312,7 @@ def check_restore(cluster, final, old_cursor):
     for node in NODES:
         cluster.kill(node)
         shutil.rmtree(cluster.data(node))
-    cluster.run("snapshot", "restore", cluster.dir / "backup", "--data", cluster.data(1), "--revert-access")
+    cluster.run("snapshot", "restore", cluster.dir / "backup", "--data", cluster.data(1))
     for node in NODES:
         cluster.start(node)
     cluster.await_ready(*NODES)

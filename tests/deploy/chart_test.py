@@ -80,10 +80,6 @@ def test_values():
     assert "Job/skein-bootstrap" not in upgraded and pod == pod_of(upgraded["StatefulSet/skein"])
     assert "Job/skein-bootstrap" in render({"bootstrap": True}, verb="upgrade")
 
-    for reverts in False, True:
-        restoring = render(EVERYTHING | {"restore": {"from": "latest", "revertAccess": reverts}})
-        assert ("SKEIN_RESTORE_REVERT_ACCESS" in json.dumps(restoring)) == reverts
-
     config = {"maxmemory": 4000000000, "redirect": True, "join": False, "redis-mode": None,
               "sentinel-names": ["a", "b"], "scrub-hours": 0}
     objects = render(EVERYTHING | {"config": config, "ipv6": True}, "x" * 53)

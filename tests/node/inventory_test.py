@@ -88,7 +88,7 @@ class Inventory(Cluster):
             self.kill(node)
         for node in self.founders():
             shutil.rmtree(self.data(node))
-        self.run("snapshot", "restore", self.backup, "--data", self.data(1), "--revert-access", *flags)
+        self.run("snapshot", "restore", self.backup, "--data", self.data(1), *flags)
         self.start_all(**options)
 
 

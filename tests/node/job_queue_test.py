@@ -110,9 +110,7 @@ def life():
 def check_restored(backup):
     with Queue(0) as new:
         (new.dir / "backup").write_bytes(backup)
-        restore = "snapshot", "restore", new.dir / "backup", "--data", new.dir / "1"
-        assert "the token kept" in new.run(*restore, status=1).stderr and not (new.dir / "1").exists()
-        new.run(*restore, "--revert-access")
+        new.run("snapshot", "restore", new.dir / "backup", "--data", new.dir / "1")
         for node in (1, 2, 3):
             new.start(node)
         for node in (1, 2, 3):

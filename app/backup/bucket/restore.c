@@ -130,7 +130,6 @@ restore_file(const char *path, const char *data_dir)
     struct snapshot_options options = snapshot_defaults(path);
     options.data_dir = data_dir;
     options.is_quiet = true;
-    options.reverts_access = true; /* no node starts on a rehearsal's directory */
     return snapshot_restore(&options, (struct bytes){0});
 }
 

@@ -86,11 +86,6 @@ static const struct flags_row rows[] = {
      "cluster. Its nodes then stop when they meet the new cluster, which inherits its destinations "
      "of backups. Otherwise the new cluster is a copy.",
      flags_parse_text, FLAGS_FIELD(struct snapshot_options, replaces), .env = "restore-replaces"},
-    {"revert-access", NULL, NULL,
-     "restore: accept that the backup's users, tokens and grants come back, even those that were "
-     "revoked or changed later.",
-     flags_parse_switch, FLAGS_FIELD(struct snapshot_options, reverts_access),
-     .env = "restore-revert-access"},
     {"groups", "N", "1",
      "restore: the number of Raft groups for an RDB file. A backup keeps its own number of groups.",
      flags_parse_number, FLAGS_FIELD(struct snapshot_options, group_count), 1, KV_GROUPS_MAX},
@@ -451,8 +446,7 @@ verify_contents(const struct snapshot_options *options)
     struct backup_progress report = {progress_bar_show, &progress};
     struct backup_restore target = {.path = options->path, .progress = &report};
     if (snapshot_is_rdb(options->path))
-        return snapshot_import_rdb(&target, 1, false, false, skipper_of(options),
-                                   output_of(options));
+        return snapshot_import_rdb(&target, 1, false, skipper_of(options), output_of(options));
     int rc = check_file(options->path, &info, &group_count, why);
     if (rc < 0)
         return failed(rc, why, remedy_of_backup);
@@ -572,8 +566,7 @@ snapshot_restore(const struct snapshot_options *options, struct bytes amendments
         if (!options->without_keys && !snapshot_has_room(&target, &progress))
             return 1;
         return snapshot_import_rdb(&target, options->group_count, options->without_keys,
-                                   options->reverts_access, skipper_of(options),
-                                   output_of(options));
+                                   skipper_of(options), output_of(options));
     }
     struct snapshot_origin origin = snapshot_origin(options->path);
     if (options->without_keys && origin.kind != SNAPSHOT_SERVICE)
@@ -583,8 +576,6 @@ snapshot_restore(const struct snapshot_options *options, struct bytes amendments
     else /* only its own program can build a service's table */
         target.table_ops = NULL;
     int rc = backup_check_unpartitioned(options->path, why);
-    if (rc == 0 && !options->reverts_access && snapshot_refuses_access(options->path))
-        return 1;
     if (rc == 0 && !options->without_keys && !snapshot_has_room(&target, &progress))
         return 1;
     struct snapshot_standing standing = {0};
@@ -626,10 +617,7 @@ restore(const struct snapshot_options *options)
     int lock = cluster_claim_directory(options->data_dir, mark, &amendments);
     if (lock < 0)
         return 1;
-    /* The folder's command has compared the access rights, and has sent its amendments. */
-    struct snapshot_options decided = *options;
-    decided.reverts_access = true;
-    int status = snapshot_restore(&decided, amendments);
+    int status = snapshot_restore(options, amendments);
     bytes_unref(&amendments);
     skein_close(lock);
     return status;

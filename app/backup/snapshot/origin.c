@@ -6,11 +6,9 @@
 #include <string.h>
 
 #include "app/backup/snapshot/rdb.h"
-#include "app/cluster/rebuild.h"
 #include "base/mem.h"
 #include "kv/machine/machine.h"
 #include "replica/driver/offline.h"
-#include "replica/edition.h"
 #include "replica/session/outbox_records.h"
 #include "skein/file.h"
 #include "skein/shard.h"
@@ -95,28 +93,6 @@ snapshot_amend_for_messages(struct backup_restore *target, struct snapshot_stand
     int rc = backup_read_registry(target->path, amend_records, out_standing, out_why);
     target->amendments = bytes_borrow(all->data, all->count);
     return rc;
-}
-
-struct access_check {
-    const char *path;
-    bool is_refused;
-};
-
-static void
-check_access(void *arg, const struct checkpoint_info *info, struct table *registry)
-{
-    struct access_check *check = arg;
-    check->is_refused =
-        !rebuild_may_restore_blindly(check->path, registry, edition_unpack(info->edition).log);
-}
-
-bool
-snapshot_refuses_access(const char *path)
-{
-    struct access_check check = {path};
-    char why[512];
-    (void)!backup_read_registry(path, check_access, &check, why);
-    return check.is_refused;
 }
 
 void

@@ -44,11 +44,6 @@ int snapshot_amend_for_messages(struct backup_restore *target,
                                 struct snapshot_standing *out_standing,
                                 char out_why[512]) SKEIN_MUST_CHECK;
 
-/* snapshot_refuses_access - whether the checkpoint @path has logins that a restore must not bring
- * back unasked, which it then lists. A file that cannot be read passes, so that the restore says
- * what is wrong with it. Suspends. */
-bool snapshot_refuses_access(const char *path);
-
 /* snapshot_print_info - describe the verified backup @path. Suspends. */
 void snapshot_print_info(const char *path, bool json, const struct checkpoint_info *info,
                          uint32_t group_count);

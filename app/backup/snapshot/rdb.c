@@ -12,7 +12,6 @@
 
 #include "app/backup/snapshot/clock.h"
 #include "app/backup/snapshot/pipe.h"
-#include "app/cluster/rebuild.h"
 #include "base/text/escape.h"
 #include "base/mem.h"
 #include "core/process/headroom.h"
@@ -258,8 +257,7 @@ amend(struct kv_import *import, struct bytes amendments, char out_why[512])
 
 int
 snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, bool without_keys,
-                    bool reverts_access, const struct rdb_module_skipper *skipper,
-                    enum snapshot_output output)
+                    const struct rdb_module_skipper *skipper, enum snapshot_output output)
 {
     struct kv_import import = {0};
     char why[512] = "";
@@ -291,9 +289,6 @@ snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count, b
     if (rc < 0)
         fprintf(stderr, "skein snapshot: %s%s\n", why,
                 target->data_dir ? "; nothing was imported" : "");
-    else if (target->data_dir && !reverts_access &&
-             !rebuild_may_restore_blindly(target->path, import.registry, import.log_edition))
-        rc = -SKEIN_EREFUSED;
     else if (target->data_dir && (rc = backup_create(target, &state, why)) < 0)
         fprintf(stderr, "skein snapshot: %s\n", why);
     else if (output != SNAPSHOT_QUIET)

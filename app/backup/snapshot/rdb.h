@@ -44,11 +44,11 @@ int snapshot_open_scratch(struct kv_scratch *scratch, uint32_t count,
 enum snapshot_output { SNAPSHOT_TEXT, SNAPSHOT_JSON, SNAPSHOT_QUIET };
 
 /* snapshot_import_rdb - check the file target->path, and unless target->data_dir is NULL create a
- * cluster from it, with no keys if @without_keys. @reverts_access: as in snapshot_options. Prints
- * the outcome and returns the exit status. */
+ * cluster from it, with no keys if @without_keys. Prints the outcome and returns the exit status.
+ */
 int snapshot_import_rdb(const struct backup_restore *target, uint32_t group_count,
-                        bool without_keys, bool reverts_access,
-                        const struct rdb_module_skipper *skipper, enum snapshot_output output);
+                        bool without_keys, const struct rdb_module_skipper *skipper,
+                        enum snapshot_output output);
 
 /* What a load does with a key that already exists in the cluster. */
 enum snapshot_existing {

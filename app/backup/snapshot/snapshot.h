@@ -17,7 +17,6 @@ struct snapshot_options {
     const char *data_dir, *cluster_name, *replaces;
     uint32_t node, group_count;
     bool json, reset_clock, without_keys, replace, stale, partial, skip_modules;
-    bool reverts_access; /* restore: the caller answers for the access rights that come back */
     enum kv_store store;
     const char *pattern, *prefix;
     uint32_t db, target_db; /* KV_DB_COUNT: not given */

@@ -95,8 +95,6 @@ restore:
   # With "history": a time, and a timeline if several were shipped at that time.
   at: latest
   timeline: ""
-  # Needed if the backup has users or tokens: they come back, even those that were revoked later.
-  revertAccess: false
   # A Secret whose key "identity" is the private key of age.
   identitySecret: ""
 

@@ -86,7 +86,7 @@ def refused(store, status, why, *words):
 
 def restored(path, count, *flags, options=()):
     store = Store(SKEIN, count, *flags)
-    store.run("snapshot", "restore", path, "--data", store.dir / "1", "--revert-access", *options)
+    store.run("snapshot", "restore", path, "--data", store.dir / "1", *options)
     return store
 
 
@@ -230,7 +230,6 @@ def whole():
         attach(store, 4)
         path = routes(store, len(wanted))
         store.stop_all()
-        refused(store, 1, "the token kept", "restore", path, "--data", store.dir / "new", "--without-keys")
         with restored(path, 2, "--partitions", "2", "--redirect", options=["--without-keys"]) as new:
             new.settled()
             new.run("snapshot", "load", path, "--connect", new.address(), "--token", token)

@@ -188,7 +188,7 @@ def case_limits():
 
         store.kill(1, signal.SIGTERM)
         shutil.rmtree(store.dir / "1")
-        store.run("snapshot", "restore", backup, "--data", store.dir / "1", "--revert-access")
+        store.run("snapshot", "restore", backup, "--data", store.dir / "1")
         store.start(1)
         store.await_ready(1)
         until(lambda: reach(store)["from_ms"], "the restored cluster has a history")

@@ -82,9 +82,6 @@ spec:
             - {name: RESTORE_AT, value: {{ .Values.restore.at | default "latest" | quote }}}
             - {name: RESTORE_TIMELINE, value: {{ .Values.restore.timeline | default "" | quote }}}
             - {name: CLUSTER, value: {{ .Values.config.cluster | default "skein" | quote }}}
-            {{- if and .Values.restore.from .Values.restore.revertAccess }}
-            - {name: SKEIN_RESTORE_REVERT_ACCESS, value: "true"}
-            {{- end }}
             {{- if and .Values.restore.from .Values.restore.identitySecret }}
             - {name: BACKUP_IDENTITY, value: /run/secrets/age/identity}
             {{- end }}
