@@ -366,7 +366,11 @@ records_come_back(int count)
         if (kind != SKEIN_DB_POSTGRES)
             continue;
         // Our JSON of the row is readable too, and so is the server's.
-        std::string ours = db->json_row("SELECT *, money::text FROM records").text;
+        std::string ours =
+            db->json_row("SELECT flag, whole, big, single, wide, words, money::text, "
+                         "near, far, bytes, singles, times, blobs, doc, raw "
+                         "FROM records")
+                .text;
         SAME(reread<record>(ours.c_str()), sent);
         if (!has(settings, "escape"))
             SAME(selected<std::optional<record>>("to_json(records) FROM records"), sent);
