@@ -582,7 +582,9 @@ dropping_steps(void)
     REQUIRE(strstr(world.answer, world.messages[1].id));
     REQUIRE(answer_has("list-messages", "{\"waiting\":true,\"handler\":\"echo\"}", "[]"));
     REQUIRE(manage("drop-messages", "{\"waiting\":true,\"all\":true}") == -SKEIN_EINVALID);
-    REQUIRE(drop_waiting(0) == 0 && drop_waiting(0) == -SKEIN_ENOTFOUND && drop_waiting(1) == 0);
+    REQUIRE(drop_waiting(0) == 0);
+    REQUIRE(drop_waiting(0) == -SKEIN_ENOTFOUND);
+    REQUIRE(drop_waiting(1) == 0);
     AWAIT(world.applied_count == 28 && answer_has("list-messages", waiting, "[]"));
     const uint32_t attempt_count = world.attempt_count;
     pause_for(40 * SKEIN_SECOND);
